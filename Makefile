@@ -1,7 +1,7 @@
 # All tasks of this repository; `make` alone lists the main ones. Stamp files in .venv/ make repeated calls fast.
 SHELL := /bin/sh
 .DEFAULT_GOAL := help
-.PHONY: help help-all build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python downloads test-rust test-python test-wire test-durable test-sdk test-cli test-web test-server test-rust-slow test-bench advisories test-wheel test-packaging test-versions verify verify-macos image-test fix bench bench-cost check-cost check-sweep bench-goals bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds placement-seeds durable-seeds call-seeds repair-seeds edit-seeds kill-walk kill-soak limit-soak worker-soak ledger-soak cluster-soak cluster-flood growth-soak nemesis-soak backups docs pin status clean
+.PHONY: help help-all build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python downloads test-rust test-python test-wire test-durable test-sdk test-cli test-web test-server test-rust-slow test-bench advisories test-installed test-wheel test-packaging test-versions verify verify-macos image-test fix bench bench-cost check-cost check-sweep bench-goals bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds placement-seeds durable-seeds call-seeds repair-seeds edit-seeds kill-walk kill-soak limit-soak worker-soak ledger-soak cluster-soak cluster-flood growth-soak nemesis-soak backups docs pin status clean
 
 # Python stores its compiled code even if the environment disables that. Otherwise each test server compiles all of it.
 unexport PYTHONDONTWRITEBYTECODE
@@ -61,7 +61,7 @@ SKIPPED_RUST = $(SLOW_RUST) $(if $(COSTLY),,$(COSTLY_RUST))
 MAIN_PARTS := test-durable test-sdk test-cli test-web test-server test-wire
 SLOW_PARTS := $(addprefix test-slow-,durable sdk cli web server faults cluster)
 # A part with & runs beside those that follow it. The tests of faults and clusters need a calm machine, and come last.
-REST_PARTS := 'test-rust-slow&' test-slow-durable 'docs&' 'check-peers&' test-slow-cli 'test-packaging&' \
+REST_PARTS := 'test-rust-slow&' test-slow-durable test-installed 'docs&' 'check-peers&' test-slow-cli 'test-packaging&' \
 	$(addprefix test-slow-,sdk server web faults cluster)
 .PHONY: $(SLOW_PARTS)
 # Number of concurrent Python tests: two more than processors, because tests often wait. Each process costs a collection.
@@ -329,10 +329,14 @@ test-slow-faults: FOLDERS = tests/faults
 test-slow-cluster: FOLDERS = tests/server/cluster/live
 test-bench: FOLDERS = tests/bench
 # Fewer at a time: unlike the others, these tests keep the processors busy.
-$(SLOW_PARTS) test-bench: TOGETHER = -n $(shell expr $$(getconf _NPROCESSORS_ONLN) + 1) --dist worksteal
+$(SLOW_PARTS) test-bench test-installed: TOGETHER = -n $(shell expr $$(getconf _NPROCESSORS_ONLN) + 1) --dist worksteal
 $(SLOW_PARTS) test-bench: ready
 	@echo "== Slow Python tests: $@"
 	$(PY) -m pytest $(FOLDERS) -m slow $(TOGETHER)
+
+test-installed: ready
+	@echo "== The tests of agents, with their application in site-packages"
+	$(PY) -m tests.agents.installed $(TOGETHER)
 
 test-wheel: build
 	@echo "== The README's first commands with an installed wheel"

@@ -175,6 +175,8 @@ CASES: dict[str, Case] = {
         (*AGAINST_RESTATE, Figure("syncs_per_run", ""), Figure("server_cpu_ratio_to_one", ""), *DELAY),
     ),
     "order_secured": Case(production.secured, AGAINST_PLAIN),
+    "order_encrypted": Case(partial(production.encrypted, "order"), AGAINST_PLAIN),
+    "documents_encrypted": Case(partial(production.encrypted, "documents_300k"), AGAINST_PLAIN),
     "order_cluster": Case(production.cluster, AGAINST_PLAIN),
     "order_alone": Case(partial(python.alone, "order"), RUNS, is_quick=False),
     "sizing": Case(sizing.sizing, (*RUNS[1:], Figure("finished_disk_bytes", "B")), is_quick=False),

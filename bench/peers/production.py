@@ -1,6 +1,7 @@
-"""Runs the cases `order_secured`, `order_cluster` and `order_replicated`: the real order as it is deployed."""
+"""Runs the cases with the settings of production: TLS and tokens, encrypted data, and several servers."""
 
 import contextlib
+import secrets
 from collections.abc import Iterator
 from dataclasses import replace
 
@@ -20,6 +21,17 @@ def secured(setting: Setting) -> Summary:
         own_application(setting) as plain,
     ):
         return compare("order", {"own": application_on([server], setting, environment), "plain": plain}, setting)
+
+
+def encrypted(load: str, setting: Setting) -> Summary:
+    """Compares one server that encrypts its data with a plain one."""
+    data, log, key = setting.out / "encrypted-data", setting.out / "encrypted.log", setting.out / "encrypted.key"
+    key.write_text(secrets.token_hex(32))
+    with (
+        running_server(data, setting.shards, log, setting.lh, flags=[f"--encryption-key-file={key}"]) as server,
+        own_application(setting) as plain,
+    ):
+        return compare(load, {"own": application_on([server], setting), "plain": plain}, setting)
 
 
 def cluster(setting: Setting) -> Summary:

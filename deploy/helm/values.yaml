@@ -26,6 +26,8 @@ shards: 0
 zones: false
 # Secret with tls.crt, tls.key and ca.crt, valid for the service and for each pod.
 tlsSecret: littlehorse-tls
+# Secret whose entry `keys` encrypts the data and the backups: docs/security/encryption.md. Empty = no encryption.
+encryptionSecret: ""
 # Principals that each start makes admins. The pods call each other, so the common name of tls.crt must be among them.
 admins: [server]
 cpu: "1"

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from types import CellType
-from typing import Any, TypeAlias, final
+from typing import Any, Self, TypeAlias, final
 
 from littlehorse._server.cluster.membership.groups import GroupStatus
 from littlehorse._server.engine_values import (
@@ -68,6 +68,8 @@ class Engine:
     ) -> Engine: ...
     def start(self, /) -> list[str]:
         """Recovers every shard, then listens. Returns the HOST:PORT of each listener."""
+    def set_erasing(self, is_erasing: bool, /) -> None:
+        """While this is set, which it may be before the start, calls get UNAVAILABLE unless they form a cluster."""
     def stop_dispatching(self) -> None:
         """Ends all present and later polls with UNAVAILABLE, and keeps serving every other call."""
     def prepare_stop(self, drain_ms: int, /) -> None:
@@ -109,6 +111,8 @@ class Engine:
         """Returns whether a serialized ValidateStructDefEvolutionRequest is valid (02/SD-7; errors as above)."""
     def wall_ms(self, /) -> int:
         """Returns the time of the engine's clock in ms since the epoch; EngineStopped if the engine is not running."""
+    def profiles(self, tenant: str, sign_ins: list[bytes], /) -> list[bytes]:
+        """Returns the serialized CallerProfile that the person of each serialized SignIn has in a tenant now."""
     def check_grant(self, principal: bytes, tenant: str, rpc: str, request: bytes, /) -> None:
         """Checks like the frontend whether a serialized Principal may send this request of an RPC in a tenant.
 
@@ -317,6 +321,34 @@ def available_processors() -> int:
 
 def resident_bytes() -> int:
     """Returns the memory of this process, as it counts towards `--memory-limit`. OSError."""
+
+def set_encryption_keys(keys: list[bytes], /) -> None:
+    """Replaces the keys of this process, of 32 bytes each. The first one encrypts, also every log that it writes."""
+
+def encryption_key_id(key: bytes, /) -> str:
+    """Returns the id of a key."""
+
+def encrypt(place: bytes, content: bytes, /) -> bytes:
+    """Returns an envelope that opens only with the same `place`. OSError without a key."""
+
+def decrypt(place: bytes, envelope: bytes, /) -> bytes:
+    """Reverses `encrypt`. KeyError if the envelope's key is missing, ValueError if it has changed."""
+
+def keyed_digest(content: bytes, /) -> bytes:
+    """Returns an HMAC that depends on the first key. OSError without a key."""
+
+@final
+class ValueCipher:
+    """Compresses and encrypts the values of one store, each bound to its key."""
+
+    def __new__(cls, data_key: bytes, /) -> Self: ...
+    @staticmethod
+    def is_readable(stored: bytes, /) -> bool:
+        """Returns whether a stored value has content that is not encrypted."""
+    def encrypt(self, key: bytes, value: bytes, /) -> bytes:
+        """Returns the stored form of a value."""
+    def decrypt(self, key: bytes, stored: bytes, /) -> bytes:
+        """Returns the value of a stored form, which may be readable already. ValueError if it has changed."""
 
 def machine_version() -> int:
     """Returns the machine version of this program. It can apply log entries of this version and of older ones."""

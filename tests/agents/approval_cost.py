@@ -1,8 +1,9 @@
-"""Counts the function calls that a worker's event loop makes for runs with 5 and with 50 approvals.
+"""Counts the function calls that a worker makes for runs with 5 and with 50 approvals.
 
-    python -m tests.agents.approval_cost LIBRARY [--warm] [--profile FILE]
+    python -m tests.agents.approval_cost LIBRARY [--hooks] [--warm] [--profile FILE]
 
-Without `--warm`, each task gets a new agent, as on a worker that is replaced at each step.
+Instead of a library, `loop` and `workflow` are the two forms of a hand-written agent. Without `--warm`, each task gets
+a new agent, as on a worker that is replaced at each step.
 """
 
 from __future__ import annotations
@@ -10,16 +11,22 @@ from __future__ import annotations
 import argparse
 import asyncio
 import cProfile
+import multiprocessing
 import os
 import time
+from collections.abc import Callable
+from concurrent.futures import ProcessPoolExecutor
+from contextlib import nullcontext
 from functools import partial, wraps
 
-from pydantic_ai import UsageLimits
-
+from littlehorse.agents import DurableLoop
+from littlehorse.agents.definition import AgentDefinition
 from littlehorse.client import Client
+from littlehorse.durable import deploy
 from littlehorse.testing import Server
 from littlehorse.worker import Workers
-from tests.agents.libraries import LIBRARIES, PROMPT, Shop
+from tests.agents import hand_written
+from tests.agents.libraries import LIBRARIES, Shop, with_openai_agents, with_pydantic_ai
 from tests.agents.provider import Provider
 
 POLL_SECONDS = 0.1
@@ -29,7 +36,7 @@ POLL_SECONDS = 0.1
 def approve_all(approvals: int) -> None:
     """Starts a run, and answers its forms."""
     with Client() as client:
-        run = client.start("support", inputs={"prompt": PROMPT})
+        run = client.start("support", inputs={"prompt": str(approvals)})
         for _ in range(approvals):
             while not (forms := [each for each in run.user_tasks() if each.is_open]):
                 assert run.status() == "RUNNING", run.explain()
@@ -38,32 +45,53 @@ def approve_all(approvals: int) -> None:
         run.result()
 
 
-async def profile_run(library: str, approvals: int, provider: Provider, *, is_warm: bool) -> cProfile.Profile:
-    """Returns the calls during the tasks of one run."""
-    provider.script = [[("send_mail", {"body": "hi", "to": str(number)})] for number in range(approvals)]
-    shop, profile = Shop(), cProfile.Profile()
-    create, _ = LIBRARIES[library](shop)
+def creator_of(library: str, *, has_hooks: bool) -> Callable[[], AgentDefinition]:
+    """Returns a function that creates the agent."""
     if library == "pydantic_ai":
-        create = partial(create, usage_limits=UsageLimits(request_limit=None))
-    first = create()
+        from pydantic_ai import UsageLimits
+        from pydantic_ai.capabilities import Hooks
 
-    @wraps(first.tasks["support-agent"])
-    async def attempt(*arguments: object) -> object:
-        agent = first if is_warm else create()
-        with profile:
-            return await agent.tasks["support-agent"](*arguments)
+        hooks = [Hooks(before_model_request=lambda _, request: request)] if has_hooks else []
+        return partial(with_pydantic_ai(Shop(), capabilities=hooks)[0], usage_limits=UsageLimits(request_limit=None))
+    if library == "openai_agents":
+        from agents import AgentHooks
 
-    await asyncio.to_thread(first.register)
-    async with Workers({**first.tasks, "support-agent": attempt}):
-        await asyncio.to_thread(approve_all, approvals)
-    assert len(shop.effects) == approvals
+        return with_openai_agents(Shop(), hooks=AgentHooks() if has_hooks else None)[0]
+    if library == "loop":
+        return partial(DurableLoop, hand_written.answer, name="support")
+    return LIBRARIES[library](Shop())[0]
+
+
+async def profile_run(options: argparse.Namespace, approvals: int) -> cProfile.Profile:
+    """Returns the calls during one run. A profile counts all threads, so the approver has a process of its own."""
+    profile = cProfile.Profile()
+    if is_workflow := options.library == "workflow":
+        await asyncio.to_thread(deploy, hand_written.support)
+        workers = Workers([hand_written.support])
+    else:
+        create = creator_of(options.library, has_hooks=options.hooks)
+        first = create()
+
+        @wraps(first.tasks["support-agent"])
+        async def attempt(*arguments: object) -> object:
+            agent = first if options.warm else create()
+            with profile:
+                return await agent.tasks["support-agent"](*arguments)
+
+        await asyncio.to_thread(first.register)
+        workers = Workers({**first.tasks, "support-agent": attempt})
+    async with workers:
+        approver = ProcessPoolExecutor(1, multiprocessing.get_context("spawn"))
+        with approver, profile if is_workflow else nullcontext():
+            await asyncio.wrap_future(approver.submit(approve_all, approvals))
     return profile
 
 
 def main() -> None:
     """Prints both counts and their ratio."""
     parser = argparse.ArgumentParser()
-    parser.add_argument("library", choices=LIBRARIES)
+    parser.add_argument("library", choices=[*LIBRARIES, "loop", "workflow"])
+    parser.add_argument("--hooks", action="store_true", help="for pydantic_ai and openai_agents")
     parser.add_argument("--warm", action="store_true")
     parser.add_argument("--profile", help="the file for the profile of 50 approvals")
     options = parser.parse_args()
@@ -72,7 +100,8 @@ def main() -> None:
         os.environ.update(OPENAI_BASE_URL=provider.url, OPENAI_API_BASE=provider.url, OPENAI_API_KEY="unused")
         os.environ.update(OPENAI_AGENTS_DISABLE_TRACING="1", LANGSMITH_TRACING="false")
         for approvals in (1, 5, 50):  # the first run pays for the imports
-            profile = asyncio.run(profile_run(options.library, approvals, provider, is_warm=options.warm))
+            provider.script = [[("send_mail", {"body": "hi", "to": str(number)})] for number in range(approvals)]
+            profile = asyncio.run(profile_run(options, approvals))
             calls[approvals] = sum(entry.callcount for entry in profile.getstats())
     if options.profile:
         profile.dump_stats(options.profile)

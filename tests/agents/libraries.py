@@ -66,7 +66,7 @@ Built = tuple[Callable[..., AgentDefinition], Callable[[Verdict], Awaitable[obje
 """A function that makes the agent durable, and a function that runs it without the engine."""
 
 
-def with_pydantic_ai(shop: Shop) -> Built:
+def with_pydantic_ai(shop: Shop, **options: Any) -> Built:
     """Uses Chat Completions."""
     from pydantic_ai import Agent, Tool, ToolApproved, ToolDenied
     from pydantic_ai.capabilities import HandleDeferredToolCalls
@@ -75,7 +75,7 @@ def with_pydantic_ai(shop: Shop) -> Built:
     from littlehorse.pydantic_ai import DurableAgent
 
     tools = [shop.find_order, shop.read_policy, Tool(shop.send_mail, requires_approval=shop.needs_approval)]
-    agent = Agent(OpenAIChatModel("fake"), name="support", instructions=shop.instructions, tools=tools)
+    agent = Agent(OpenAIChatModel("fake"), name="support", instructions=shop.instructions, tools=tools, **options)
 
     async def alone(verdict: Verdict) -> object:
         def decide(_: object, requests: Any) -> object:
@@ -89,7 +89,7 @@ def with_pydantic_ai(shop: Shop) -> Built:
     return partial(DurableAgent, agent), alone
 
 
-def with_openai_agents(shop: Shop) -> Built:
+def with_openai_agents(shop: Shop, **options: Any) -> Built:
     """Uses the Responses API. The SDK cannot edit a call, so without the engine the tool applies the changes."""
     from agents import Agent, Runner, function_tool
 
@@ -98,7 +98,7 @@ def with_openai_agents(shop: Shop) -> Built:
     def create(send: Callable[..., object]) -> Agent[None]:
         mail = function_tool(send, needs_approval=shop.needs_approval)
         tools = [function_tool(shop.find_order), function_tool(shop.read_policy), mail]
-        return Agent(name="support", model="fake", instructions=shop.instructions, tools=tools)
+        return Agent(name="support", model="fake", instructions=shop.instructions, tools=tools, **options)
 
     async def alone(verdict: Verdict) -> object:
         async def send_mail(body: str, to: str) -> str:

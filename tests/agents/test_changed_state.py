@@ -16,7 +16,7 @@ import sys
 import tempfile
 import threading
 from collections import Counter, UserDict, defaultdict, deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -45,21 +45,9 @@ from tests.agents.earlier_runs import replays as earlier
 from tests.agents.libraries import Shop
 from tests.agents.provider import Provider
 from tests.agents.replays import Change, recorded, replay
+from tests.agents.resources import close_resources as close_resources
+from tests.agents.resources import closed_later
 from tests.agents.runs import answer, failure, in_event_loop, started
-
-OPEN: list[Any] = []
-
-
-def closed_later(resource: Any) -> Any:
-    OPEN.append(resource)
-    return resource
-
-
-@pytest.fixture(autouse=True)
-def close_resources() -> Iterator[None]:
-    yield
-    while OPEN:
-        OPEN.pop().close()
 
 
 class Plain:
@@ -352,15 +340,18 @@ def test_a_row_needs_its_commit(name: str, tmp_path: Path) -> None:
         session.add(Order(id=7, status="new"))
 
     def build() -> object:
-        session = closed_later(Session(engine))
+        sessions.append(session := Session(engine))
         return SimpleNamespace(session=session, order=session.get(Order, 7), draft=None)
 
     step, fails = ROW_STEPS[name]
-    found = replay(build, step)
-    assert found.fails == fails
-    assert name != "unsaved" or found.deps.draft.status == "draft"
-    for session in [each for each in OPEN if isinstance(each, Session)]:
-        session.close()
+    sessions: list[Session] = []
+    try:
+        found = replay(build, step)
+        assert found.fails == fails
+        assert name != "unsaved" or found.deps.draft.status == "draft"
+    finally:
+        for session in sessions:  # before their connections, which they roll back
+            session.close()
 
 
 @pytest.mark.parametrize("owner", ["--application", "--library"])

@@ -150,10 +150,11 @@ CASES = [f"{library} {seed}" for library in LIBRARIES for seed in range(6)]
 async def test_an_agent_equals_its_library_alone(
     case: str, provider: Provider, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """11/E-6622: with an odd seed, the worker also crashes after each step."""
+    """11/E-6622, E-6624: with an odd seed, the worker also crashes after each step. Seeds 4 and 5 replay all turns."""
     # A graph has up to 60 steps between two approvals. The last assertion shows that only crashes use these retries.
     monkeypatch.setattr("littlehorse.agents.agent_workflow.CRASH_RETRIES", 100)
     library, seed = case.split()
+    monkeypatch.setattr("littlehorse.agents.resume_points.TASKS_WITHOUT_POINT", 1 if int(seed) < 4 else 100)
     provider.script = script_of(random.Random(int(seed)))
     plain, effects = list[str](), list[str]()
     expected = await LIBRARIES[library](plain)[1]()

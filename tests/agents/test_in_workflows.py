@@ -2,6 +2,7 @@
 
 import asyncio
 import importlib.util
+import inspect
 import re
 import sys
 from pathlib import Path
@@ -16,6 +17,7 @@ from littlehorse.config import LHConfig
 from littlehorse.durable import deploy
 from littlehorse.testing import World, async_until
 from littlehorse.worker import Workers
+from tests.agents import hand_written
 from tests.agents.provider import Provider
 from tests.agents.runs import in_event_loop
 from tests.server.security.readable_data import caller_on, readable_data, rpcs_with
@@ -75,3 +77,16 @@ def test_a_test_world_edits_a_call(example: ModuleType, world: World) -> None:
     run = world.run(example.complaint, "Where is my tea?")
     world.answer(ToolApproval(approved=True, arguments=EDIT))
     assert "refunded 5.0" in run.result()
+
+
+def test_the_loop_of_the_manual_runs_as_a_workflow(repository: Path, world: World) -> None:
+    """`approval_cost` measures this workflow."""
+    page = (repository / "docs/write/agents.md").read_text(encoding="utf-8")
+    assert re.findall(r"(?s)```python\n(@workflow\nasync def support.*?)```", page) == [
+        inspect.getsource(hand_written.support.function)
+    ]
+    world.allow(hand_written.ask_model, hand_written.refund)
+    run = world.run(hand_written.support, "2")
+    world.answer(hand_written.Approval(approved=False))
+    world.answer(hand_written.Approval(approved=True))
+    assert run.result() == "Refused; refunded 1"

@@ -14,7 +14,7 @@ from tests.agents.libraries import LIBRARIES, PROMPT, Shop
 from tests.agents.provider import Provider
 from tests.agents.runs import answer, in_event_loop, started
 from tests.agents.test_scenes import EDIT, alone
-from tests.server.storage.test_growing_values import connect, stored_bytes, text_of
+from tests.server.storage.test_growing_values import MESSAGE_BYTES, connect, stored_bytes, text_of
 from tests.support.driver import ServerProcess
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900), pytest.mark.parametrize("name", LIBRARIES)]
@@ -72,9 +72,13 @@ async def test_a_worker_is_killed_in_a_tool(name: str, provider: Provider, tmp_p
 async def test_ten_times_the_steps(
     name: str, provider: Provider, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """They take at most 20 times the disk. Every tenth turn waits for an approval."""
+    """They take at most 20 times the disk. Every tenth turn waits for an approval.
+
+    Resume points add to the size of each turn, so the short run records them too.
+    """
     from pydantic_ai import UsageLimits
 
+    monkeypatch.setattr("littlehorse.agents.resume_points.TASKS_WITHOUT_POINT", 1)
     options = {"usage_limits": UsageLimits(request_limit=None)} if name == "pydantic_ai" else {}
     sizes = []
     for turns in (10, 100):
@@ -93,3 +97,4 @@ async def test_ten_times_the_steps(
         assert len(shop.effects) == turns
     print(f"{name}, 10 and 100 turns: {sizes} bytes")
     assert sizes[1] <= 20 * sizes[0]
+    assert sizes[1] <= 100 * 8 * MESSAGE_BYTES

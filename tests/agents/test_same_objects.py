@@ -32,6 +32,16 @@ class DeskModel(BaseModel):
     basket: list[int] = []
 
 
+class SlottedDesk:
+    __slots__ = ("basket", "by_name", "draft", "orders")
+
+    def __init__(self) -> None:
+        self.orders, self.by_name, self.draft, self.basket = [Order([-1])], dict[str, Order](), None, list[int]()
+
+    def __eq__(self, other: object) -> bool:
+        return all(getattr(self, name) == getattr(other, name) for name in self.__slots__)
+
+
 def change(kind: int, number: int, desk: Any) -> None:
     """Adds an order, puts one or its items in a further place, or changes what is in a place.
 
@@ -69,7 +79,7 @@ def after(desk: Any, steps: list[Change]) -> Any:
 
 
 @pytest.mark.parametrize("is_built", [True, False])
-@pytest.mark.parametrize("create", [Desk, DeskModel])
+@pytest.mark.parametrize("create", [Desk, DeskModel, SlottedDesk])
 def test_a_replay_equals_plain_python(create: Any, is_built: bool) -> None:
     for seed in range(50):
         earlier, later = changes_of(seed)

@@ -57,8 +57,8 @@ def test_the_order_runs_where_the_command_lh_is_not_installed(tmp_path: Path) ->
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize(("name", "servers"), [("order_secured", 1), ("order_cluster", 3)])
-def test_the_real_order_runs_with_tls_and_tokens(name: str, servers: int, tmp_path: Path) -> None:
+@pytest.mark.parametrize(("name", "servers"), [("order_secured", 1), ("order_encrypted", 1), ("order_cluster", 3)])
+def test_the_real_order_runs_with_the_settings_of_production(name: str, servers: int, tmp_path: Path) -> None:
     """The case has the figures that comparisons need."""
     case = CASES[name].run(Setting(effort=QUICK, out=tmp_path))
     assert case["replication_factor"] == servers

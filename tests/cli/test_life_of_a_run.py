@@ -209,7 +209,7 @@ def test_a_run_is_corrected_and_cancelled(client: Client, real_lh: Lh) -> None:
     described = done(real_lh(f"runs describe {name}"))
     assert "Reason    it was cancelled at " in described
     assert late in described
-    check_refused(real_lh(f"rescue {name}"), "FAILED_PRECONDITION")
+    check_refused(real_lh(f"rescue {name}"), "was cancelled, so it cannot be rescued")
 
 
 def test_a_stop_says_that_child_runs_continue(client: Client, real_lh: Lh) -> None:

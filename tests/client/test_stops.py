@@ -111,8 +111,8 @@ async def test_a_cancellation_ends_child_runs_and_their_functions(client: AsyncC
         with pytest.raises(RunFailed, match=r"it was cancelled at \S+: ordered twice$") as failed:
             await run.result(timeout=20)
         assert (failed.value.status, failed.value.name) == ("EXCEPTION", "cancelled")
-        for refused in (run.resume, run.rescue):
-            with pytest.raises(Conflict, match="was cancelled, which is final"):
+        for refused, reason in ((run.resume, "which is final"), (run.rescue, "so it cannot be rescued")):
+            with pytest.raises(Conflict, match=f"was cancelled, {reason}"):
                 await refused()
         again = await run.rerun("0:1")
         assert await next_of(payments.begun) == -2

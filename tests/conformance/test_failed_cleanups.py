@@ -15,7 +15,7 @@ from littlehorse.client import AsyncClient, AsyncRun, Conflict, RunFailed
 from littlehorse.config import LHConfig
 from littlehorse.model import ERROR, SearchWfRunRequest
 from littlehorse.testing import Server, World, async_until
-from tests.conformance.test_losses import HOUR, PROGRAM, SECONDS, Shop, exists, fails_with, serving
+from tests.conformance.shop import HOUR, PROGRAM, SECONDS, Shop, exists, fails_with, serving
 from tests.durable.values.modules import module_of
 
 pytestmark = pytest.mark.anyio
@@ -82,7 +82,7 @@ def program(body: str, options: str = "") -> str:
 async def booked(shop: Shop, **options: Any) -> AsyncRun[Any]:
     """Starts a run, and returns it when the hotel is reserved."""
     run = await shop.start(**options)
-    await shop.has_done("reserve hotel")
+    await shop.has_reserved("hotel")
     return run
 
 
@@ -357,7 +357,7 @@ async def test_a_cleanup_without_a_python_worker_fails_too(
     module = module_of(PROGRAM + source, tmp_path)
     assert module.main.compile().is_standalone
     async with lh_server.workers(module.do, module.refuse), lh_server.workers(module.main), AsyncClient() as client:
-        shop = Shop(module, client)
+        shop = Shop(module, client, lh_server)
         run = await booked(shop)
         await run.cancel()
         await fails_with(run, "the free hotel is down")

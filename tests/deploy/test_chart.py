@@ -73,6 +73,19 @@ def test_releases_are_separate_and_reachable_from_other_namespaces(helm: Helm) -
     assert variables["LHS_CLUSTER_ID"] == "orders.shop"
 
 
+def test_the_key_for_encryption_comes_from_a_secret(helm: Helm) -> None:
+    """10/E-9311. The whole secret is mounted, because Kubernetes would not update a single file of it."""
+    servers, variables = workload(helm("template", "orders", "--set", "encryptionSecret=data-keys"))
+    pod = servers["spec"]["template"]["spec"]
+    of_keys = {name: text for name, text in variables.items() if "ENCRYPTION" in name}
+    file = resolve_settings([], "lh", of_keys).config.encryption_key_file
+    assert file is not None
+    assert {"name": "encryption", "secret": {"secretName": "data-keys"}} in pod["volumes"]
+    assert {"name": "encryption", "mountPath": str(file.parent), "readOnly": True} in pod["containers"][0][
+        "volumeMounts"
+    ]
+
+
 def test_values_arrive_where_they_belong(helm: Helm) -> None:
     """The result matches the schema of Kubernetes."""
     import kubernetes_validate  # slow to load

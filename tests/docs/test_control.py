@@ -39,7 +39,7 @@ def longer_refund(thread: WorkflowThread) -> None:
 
 def documented(repository: Path) -> dict[str, dict[str, str]]:
     """Returns the cells of the table by column and command."""
-    chapter = (repository / "docs/spec/03-execution.md").read_text(encoding="utf-8")
+    chapter = (repository / "docs/spec/03-operations.md").read_text(encoding="utf-8")
     _introduction, table, *_ = chapter.split("### What each command does in each status\n\n")[1].split("\n\n")
     head, _, *rows = ([cell.strip() for cell in line[1:-1].split("|")] for line in table.split("\n"))
     assert head[1:] == COLUMNS

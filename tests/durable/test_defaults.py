@@ -1,4 +1,4 @@
-"""The defaults of a workflow's parameters apply as docs/spec/03-execution.md says."""
+"""The defaults of a workflow's parameters apply as chapter 03 of the specification says."""
 
 import asyncio
 

@@ -11,6 +11,7 @@ from types import ModuleType
 import pytest
 
 from tests.durable.simulated.runs import Failed, SimulatedRun, simulate
+from tests.durable.simulated.schedule import Open
 from tests.durable.simulated.workers import Mode
 from tests.durable.values.modules import main_with, module_of
 
@@ -127,7 +128,7 @@ def caught(body: str, error: str = "ConnectionError") -> str:
     "body",
     [
         f"branch = asyncio.create_task(broken())\n{PAUSE}\nawait work()\n" + caught("await branch"),
-        f"branch = asyncio.create_task(broken())\n{PAUSE}\nbranch.cancel()",
+        f"branch = asyncio.create_task(broken())\n{PAUSE}\nbranch.cancel()\nbranch.exception()",
         f"asyncio.create_task(broken()).add_done_callback(lambda branch: branch.exception())\n{PAUSE}",
         "await asyncio.gather(broken(), declined(), return_exceptions=True)",
         caught("await asyncio.gather(broken(), broken(), broken())"),
@@ -152,6 +153,30 @@ def caught(body: str, error: str = "ConnectionError") -> str:
 @pytest.mark.parametrize("seed", [1, 2])
 def test_what_the_code_has_seen_or_given_up_is_no_loss(body: str, mode: Mode, seed: int, tmp_path: Path) -> None:
     assert simulate(program(f"{body}\nreturn 'done'", tmp_path).main, mode=mode, seed=seed) == "done"
+
+
+@pytest.mark.parametrize("mode", MODES)
+@pytest.mark.parametrize(
+    ("batches", "is_loss"), [([[0, 1]], False), ([[1, 0]], False), ([[0], [1]], False), ([[1], [0]], True)]
+)
+def test_a_cancelled_racer_may_fail_unless_it_has_ended_the_race_alone(
+    batches: list[list[int]], is_loss: bool, mode: Mode, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """`batches` has the indexes of the racers whose outcomes each activation gets."""
+    body = (
+        "racers = [asyncio.create_task(call) for call in (work(), broken())]\n"
+        "await asyncio.wait(racers, return_when=asyncio.FIRST_COMPLETED)\nfor racer in racers:\n    racer.cancel()"
+    )
+    run = SimulatedRun(program(body, tmp_path).main, mode)
+    remaining, numbers = iter(batches), list[int]()
+
+    def next_batch() -> list[Open]:
+        numbers[:] = numbers or sorted(run.schedule.open)
+        return [run.schedule.open.pop(numbers[index]) for index in next(remaining)]
+
+    monkeypatch.setattr(run.schedule, "next_batch", next_batch)
+    with pytest.raises(Failed, match="the bank is down") if is_loss else contextlib.nullcontext():
+        run.run({})
 
 
 @pytest.mark.parametrize(
@@ -182,7 +207,7 @@ def generated(dice: random.Random) -> str:
         lines.append(f"{item} = {maker.format(call=dice.choice(['work()', 'work()', 'broken()', 'buggy()']))}")
         uses = [f"await asyncio.gather({item}, return_exceptions=True)"] * 3 + ["pass"]
         if maker.startswith("asyncio.create_task"):
-            uses += [f"{item}.exception()", f"{item}.cancel()", f"{item}.done()", f"await asyncio.wait([{item}])"]
+            uses += [f"{item}.exception()", f"{item}.done()", f"await asyncio.wait([{item}])"]
         elif maker == "{call}":
             uses.append(f"{item}.close()")
         later.append(dice.choice(uses))

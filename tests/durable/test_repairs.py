@@ -486,9 +486,14 @@ def test_an_earlier_result_does_not_stand_for_a_skipped_one(site: Site) -> None:
     assert DONE == ["a", "book-a", "book-y", "b", "book-b"]
 
 
-def test_a_skipped_statement_keeps_a_variable_that_it_reads(site: Site) -> None:
+def test_a_skipped_statement_unbinds_a_variable_that_it_reads(site: Site) -> None:
+    """03/E-7505"""
     run = failed(site, programs.joining, ["a", "x"])
     run.rescue(skip=True)
+    with pytest.raises(RunFailed, match="'text' has no value"):
+        run.result(timeout=SECONDS)
+    run.set_variable("text", "a")
+    run.rescue()
     assert run.result(timeout=SECONDS) == "a"
 
 

@@ -196,6 +196,7 @@ PAGES = {
     "step id=done thread=0 position=1": ONE_RUN,
     "moment id=done thread=0 position=1": ONE_RUN,
     "signatures id=done": ONE_RUN,
+    "holds id=done": ONE_RUN,
     "inputs id=done": ONE_RUN,
     "text id=done": ONE_RUN,
     "conversation id=done name=chat": ONE_RUN,
@@ -219,7 +220,11 @@ PAGES = {
     "definition kind=task name=pay": f"{READERS} {WORKERS} deployer on-call",
     "inbox": f"{FORMS} clerk",
     "piece-of-work run=open task={form}": f"{FORMS} clerk",
+    "colleague run=open task={form} name=bob": f"{FORMS} clerk",
     "signature-export": FORMS,
+    "person": ALL_ROLES,
+    "people": "",
+    "cases": ALL_ROLES,
     "access": "reader",
     "notifications": "reader",
     "servers": "",
@@ -232,6 +237,12 @@ PAGES = {
 COMMANDS = {
     "whoami": ALL_ROLES,
     "version": ALL_ROLES,
+    "people get": ALL_ROLES,
+    "people put --messages daily": ALL_ROLES,
+    "people put somebody --messages none": "",
+    "people list": "",
+    "people delete somebody": "",
+    "cases list": ALL_ROLES,
     "deploy {module}": "deployer",
     "rollback {module}": "deployer",
     "workers": ONE_RUN,
@@ -287,6 +298,11 @@ COMMANDS = {
     "user-tasks complete {form} --user {role} --result approved=true": "clerk",
     "user-tasks cancel {other_form}": ADMIN_ONLY,
     "signatures export done": FORMS,
+    "runs export done --to .": ONE_RUN,
+    "holds list": ALL_RUNS,
+    "holds list done": ALL_RUNS,
+    "holds place unknown --reason lawsuit": ADMIN_ONLY,
+    "holds lift done --reason settled": ADMIN_ONLY,
     "events send {waiting} note --guid first": ADMIN_ONLY,
     "events list done": f"{READERS} on-call",
     "events get open/note/first": f"{READERS} on-call",
@@ -371,6 +387,7 @@ COMMANDS = {
     "quotas get default/auditor": "reader",
     "quotas delete default/viewer": ADMIN_ONLY,
     "cluster status": ADMIN_ONLY,
+    "encryption": ADMIN_ONLY,
     "cluster drain 9": ADMIN_ONLY,
     "cluster remove 9": ADMIN_ONLY,
     "cluster transfer 0 --to 9": ADMIN_ONLY,
@@ -389,6 +406,10 @@ COMMANDS = {
 # Some commands name something that does not exist or has ended, so that the shared server stays as it is. A caller with
 # the right gets this error.
 ERRORS = {
+    "encryption": "not encrypted",
+    "runs export done --to .": "Cannot write",
+    "holds place unknown --reason lawsuit": "or anything that it has left",
+    "holds lift done --reason settled": "has no legal hold",
     "events send {waiting} note --guid first": "has ended",
     "runs archived-thread done/7": "NOT_FOUND",
     "tasks checkpoint {task}/0": "NOT_FOUND",
@@ -450,7 +471,8 @@ def outcome_of(command: str, result: Result) -> str:
     """Returns `ALLOWED`, `REFUSED`, or a description of any other answer."""
     if result.exit_code == 1 and "PERMISSION_DENIED" in result.err:
         return REFUSED
-    if result.exit_code == 0 or (result.exit_code == 1 and command in ERRORS and ERRORS[command] in result.err):
+    is_expected_error = command in ERRORS and ERRORS[command] in result.err + result.out
+    if result.exit_code == 0 or (result.exit_code == 1 and is_expected_error):
         return ALLOWED
     return repr(result)
 
@@ -522,12 +544,38 @@ def test_the_page_of_events_says_what_it_leaves_out(staff: Staff) -> None:
 @pytest.mark.parametrize("role", ROLES)
 def test_the_navigation_has_the_pages_that_open(staff: Staff, role: str) -> None:
     views = {"now": "now", "runs": "runs", "run": "run id=done", "metrics": "numbers", "signatures": "signature-export"}
-    views |= {page: page for page in ("tasks", "events", "servers", "access", "inbox")}
+    views |= {page: page for page in ("tasks", "events", "servers", "access", "inbox", "people")}
     with dashboard_of(staff, role) as client:
         closed = VIEWS["me"](client, Query({}))["closedPages"]
     # A deployer is a program. It may count runs for its checks, and is offered no page for that.
     unlisted = {"metrics"} if role == "deployer" else set()
+    # Only those who may start runs have cases.
+    unlisted |= set() if role in ("assistant", "requester", "starter", "deployer") else {"cases"}
     assert set(closed) == {page for page, view in views.items() if role not in PAGES[view].split()} | unlisted
+
+
+@pytest.mark.parametrize("role", ROLES)
+def test_the_pages_offer_the_changes_that_work(staff: Staff, role: str) -> None:
+    """08/E-6214"""
+    commands = {
+        "start": ("runs start",),
+        "operate": ("runs stop",),
+        "repair": ("runs rescue",),
+        "hold": ("holds place",),
+        "send": ("events send",),
+        "answer": ("user-tasks complete",),
+        "queue": ("tasks pause", "tasks retry-now", "tasks purge"),
+        "administer": ("notifications put",),
+    }
+    working = {
+        action
+        for action, beginnings in commands.items()
+        if any(role in roles.split() for command, roles in COMMANDS.items() if command.startswith(beginnings))
+    }
+    with dashboard_of(staff, role) as client:
+        offered = commands.keys() - VIEWS["me"](client, Query({}))["closedActions"]
+    # Workers and deployers are programs, whose rights for tasks and definitions the pages do not tell apart.
+    assert offered >= working if role in (*WORKERS.split(), "deployer") else offered == working
 
 
 def refusal_code(staff: Staff, role: str, rpc: str, request: object) -> grpc.StatusCode:

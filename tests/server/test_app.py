@@ -293,6 +293,9 @@ class FailingEngine:
         has_failed = self._fails == "while it runs" or self.stopped.wait(timeout_ms / 1000)
         return ("OTHER", "fsync failed") if has_failed else None
 
+    def set_erasing(self, is_erasing: bool) -> None:
+        """No client calls."""
+
     def stop_dispatching(self) -> None:
         """No worker polls."""
 

@@ -11,7 +11,8 @@ import pytest
 
 from littlehorse._server.cluster.transfer.file_chunks import read_chunk
 from littlehorse._server.errors import RpcError
-from littlehorse.shard.store import Store, StoreMemory, TableBatch
+from littlehorse.shard.batches import TableBatch
+from littlehorse.shard.store import Store, StoreMemory
 from littlehorse.shard.store_errors import StoreDamaged
 from littlehorse.shard.table_check import verify_table
 from tests.faults.data_dirs import flip

@@ -13,7 +13,8 @@ from pathlib import Path
 import pytest
 from rocksdict import Options, Rdict
 
-from littlehorse.shard.store import BUFFER_BYTES_MIN, NEXT_TABLE, SCAN_BYTES, Store, StoreMemory
+from littlehorse.shard.batches import NEXT_TABLE
+from littlehorse.shard.store import BUFFER_BYTES_MIN, SCAN_BYTES, Store, StoreMemory
 from tests.faults.data_dirs import files_with
 from tests.support.driver import eventually
 
@@ -229,7 +230,7 @@ def test_a_slow_search_removes_deletions_from_the_write_buffer(store: Store, mon
     put(store, **{f"b{number:06}": None for number in range(5_000)})
 
     def search(slow_seconds: float) -> int | None:
-        monkeypatch.setattr("littlehorse.shard.store.SLOW_READ_SECONDS", slow_seconds)
+        monkeypatch.setattr("littlehorse.shard.read_view.SLOW_READ_SECONDS", slow_seconds)
         with store.view() as view:
             assert not list(view.scan(b"a", b"z"))
         return store._rocks.property_int_value("rocksdb.num-deletes-active-mem-table")
@@ -255,6 +256,18 @@ def test_deleted_values_leave_the_files(tmp_path: Path, store: Store) -> None:
         start = store.remove_deleted(start)
     assert files_with(secret, tmp_path) == []
     assert store.get_many([b"05-secret", b"19-secret", b"99"]) == [None, b"another", b"last"]
+
+
+def test_a_removal_drops_the_keys_of_deletions(tmp_path: Path, store: Store) -> None:
+    """07/T-10: the key of an index entry contains a value, and the first table of a store overlaps no other."""
+    secret = f"index-{secrets.token_hex(32)}"
+    put(store, **{secret: b"1", **{f"kept-{number}": b"2" for number in range(100)}})
+    put(store, **{secret: None})
+    store.persist()
+    start: bytes | None = b""
+    while start is not None:
+        start = store.remove_deleted(start)
+    assert [path for path in files_with(secret.encode(), tmp_path) if str(path).endswith(".sst")] == []
 
 
 def test_a_removal_waits_for_readers_of_former_tables(tmp_path: Path, store: Store) -> None:

@@ -34,6 +34,7 @@ ALLOWED = {
     'removeprefix(f"not a valid': "the same",
     "first = reason.partition": "only decides whether a sentence can begin with a capital",
     "_OF_SENDERS": "the stored code of earlier releases passes nothing but this label",
+    "return error.name or": "CPython names the variable of an UnboundLocalError only in its text",
     "_cli/parser.py": "argparse reports only text",
     "pydantic_ai/task_per_call/agent_steps.py": "so does Pydantic AI",
 }

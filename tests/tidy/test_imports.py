@@ -11,7 +11,7 @@ USERS = {
     "littlehorse._core": (
         "littlehorse._server.engine", "littlehorse.worker.session.extension_pipe", "littlehorse.client.direct",
         "littlehorse.durable.state.heaps", "littlehorse.durable.machine.recorder",
-        "littlehorse.testing.in_memory.schemas",
+        "littlehorse.testing.in_memory.schemas", "littlehorse.shard.keyring",
     ),
     "littlehorse._server": (
         "littlehorse._server", "littlehorse._cli.commands.server", "littlehorse._cli.commands.backup",

@@ -14,6 +14,7 @@ WRITING_RPCS = frozenset([
     "DeleteScheduledWfRun", "DeleteWfRun", "PauseTask", "PurgeTask", "PutCorrelatedEvent", "PutExternalEvent",
     "PutUserTaskRunComment", "PutWorkflowMigrationPlan", "RerunWfRun", "RescueThreadRun", "ResumeTask", "ResumeWfRun",
     "RetryTaskNow", "RetryWfRunNow", "SaveUserTaskRunProgress", "ScheduleWf", "SetVariable", "StopWfRun",
+    "LiftLegalHold", "PlaceLegalHold",
 ])  # fmt: skip
 """Starts are missing: they keep their direct path (decision 136)."""
 

@@ -30,7 +30,10 @@ PUBLISHED_NAMES = {"told", "heard_of"}
 PUBLISHED_IN = "python/littlehorse/_runs/story/model.py"
 # Participles that name a type say what happened to a value, not what the value is.
 _PARTICIPLE = re.compile(r"[A-Z][a-z]+(?:ed|ing)")
-NOUNS = {"Thing", "String", "Setting", "Meeting", "Listing", "Greeting", "Finding", "Encoding", "Building", "Ring"}
+NOUNS = {
+    "Thing", "String", "Setting", "Meeting", "Listing", "Greeting", "Finding", "Encoding", "Building", "Ring",
+    "Keyring",
+}  # fmt: skip
 IRREGULAR = {
     "Told",
     "Sent",

@@ -26,6 +26,7 @@ class Company:
     folder: Path
     url: str
     settings: Mapping[str, str]
+    provider: RealProvider
 
     def environment(self, user: str) -> dict[str, str]:
         """Returns the environment in which `lh` has the login of a user."""
@@ -77,6 +78,7 @@ class Company:
 def company(folder: Path, groups: Mapping[str, list[str]], rights: Mapping[str, str]) -> Iterator[Company]:
     """`groups` has those of each user, and `rights` those of each group. The user `admin` has all rights."""
     accounts = {user: account(user, *own) for user, own in groups.items()} | {"admin": account("admin", "admins")}
+    accounts = {user: claims | {"email": f"{user}@example.com"} for user, claims in accounts.items()}
     authority = Authority(folder / "tls")
     certificate, key = authority.issue("server", "server")
     with RealProvider(folder, accounts) as provider:
@@ -105,7 +107,7 @@ def company(folder: Path, groups: Mapping[str, list[str]], rights: Mapping[str, 
                 "LHC_OAUTH_SERVER_URL": provider.issuer,
                 "LHC_OAUTH_CLIENT_ID": provider.PUBLIC_CLIENT,
             }
-            found = Company(folder, url, settings)
+            found = Company(folder, url, settings, provider)
             for group, acl in rights.items():
                 found.lh("admin", f"principals put group:{group} --acl {acl}")
             yield found

@@ -293,6 +293,10 @@ spec:
               value: /tls/ca.crt
             - name: LHS_DATA_DIR
               value: /data/lh
+            {{- if .Values.encryptionSecret }}
+            - name: LHS_ENCRYPTION_KEY_FILE
+              value: /encryption/keys
+            {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -351,12 +355,22 @@ spec:
             - name: tls
               mountPath: /tls
               readOnly: true
+            {{- if .Values.encryptionSecret }}
+            - name: encryption
+              mountPath: /encryption
+              readOnly: true
+            {{- end }}
       volumes:
         - name: scratch
           emptyDir: {}
         - name: tls
           secret:
             secretName: {{ quote .Values.tlsSecret }}
+        {{- with .Values.encryptionSecret }}
+        - name: encryption
+          secret:
+            secretName: {{ quote . }}
+        {{- end }}
   volumeClaimTemplates:
     {{- $claim := dict "Values" .Values "installed" $statefulSet }}
     {{- include "littlehorse.claim" (merge (dict "name" "data" "sizeValue" "dataSize" "default" "20Gi") $claim) | nindent 4 }}

@@ -17,37 +17,41 @@ from littlehorse._text.typed_text import trimmed
 CHOSEN_NAMES = ("COMMAND", "KIND", "SHELL")
 _ENCODINGS = {"WORKFLOW": definition_name, "TASK": definition_name, "LIMIT": definition_name, "EVENT": event_name}
 """By their placeholders, the arguments that take a name as a program has written it (02/E-3330)."""
+_SERVICES = ("dashboard", "dev", "work")
+"""The commands whose flags are settings, which service files and wrappers override by appending another value."""
 _OF_STATUS = ("argument --status:", "argument STATUS:")
 _INVALID_CHOICE = re.compile(r"invalid choice: '(?P<given>.{0,200})' \(choose from ")
 
 
 class Assignments(argparse.Action):
-    """Collects the values of a flag for NAME=VALUE, and warns of a name that is given twice."""
+    """Collects the values of a flag for NAME=VALUE, and refuses a second value for a name."""
 
     def __call__(self, parser: Any, namespace: argparse.Namespace, text: Any, flag: str | None = None) -> None:
         """Appends one NAME=VALUE to the list."""
         earlier = getattr(namespace, self.dest) or []
         name = trimmed(text.partition("=")[0])
-        if any(trimmed(it.partition("=")[0]) == name for it in earlier):
-            _warn_of_repetition(parser, f"{flag} {name}")
+        if any(trimmed(it.partition("=")[0]) == name and it != text for it in earlier):
+            _refuse_repetition(parser, f"{flag} {name}")
         setattr(namespace, self.dest, [*earlier, text])
 
 
 class _SingleValue(argparse.Action):
-    """Stores the value of an argument, and warns if it replaces another one."""
+    """Stores the value of an argument. A second value that differs is refused, unless the flag is a setting."""
 
     def __call__(self, parser: Any, namespace: argparse.Namespace, value: Any, flag: str | None = None) -> None:
         if flag is not None:
             if parser.given.get(self, value) != value:
-                _warn_of_repetition(parser, flag)
+                if getattr(namespace, "command", None) not in _SERVICES:
+                    _refuse_repetition(parser, flag)
+                parser._print_message(f"lh: warning: {flag} is given more than once; only the last value is used.\n")
             parser.given[self] = value
         encode = _ENCODINGS.get(str(self.metavar)) if isinstance(value, str) else None
         # If the encoded name is empty, the typed name is kept, because an empty name would select everything.
         setattr(namespace, self.dest, value if encode is None else encode(value) or value)
 
 
-def _warn_of_repetition(parser: Parser, what: str) -> None:
-    parser._print_message(f"lh: warning: {what} is given more than once; only the last value is used.\n")
+def _refuse_repetition(parser: Parser, what: str) -> NoReturn:
+    parser.error(f"{what} is given more than once, with different values: keep one of them")
 
 
 class Parser(argparse.ArgumentParser):

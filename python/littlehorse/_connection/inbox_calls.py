@@ -12,10 +12,10 @@ from typing import Any
 import grpc
 
 from littlehorse._connection.admin.admin_pb2 import ChangeInboxTaskRequest, SearchInboxRequest
-from littlehorse._connection.reads import PERMISSION_DENIED, Call, ignoring
+from littlehorse._connection.reads import PERMISSION_DENIED, Call
+from littlehorse._connection.refusals import reason_of
 from littlehorse._connection.rpc import Rpc
 from littlehorse._connection.rpc_table import RPC
-from littlehorse.logs import Log
 from littlehorse.model import (
     ASSIGNED,
     DONE,
@@ -30,14 +30,23 @@ from littlehorse.model import (
     UserTaskRunIdList,
 )
 
-_log = Log("client")
 _PAGE_SIZE = 200
 """The largest page that `SearchInbox` returns."""
 _LISTS = {UNASSIGNED: SearchInboxRequest.AVAILABLE, ASSIGNED: SearchInboxRequest.MINE, DONE: SearchInboxRequest.DONE}
 
 
+class _Unavailable(grpc.RpcError):
+    """The error that SearchUserTaskRun raises while a shard is stopped."""
+
+    def code(self) -> grpc.StatusCode:
+        return grpc.StatusCode.UNAVAILABLE
+
+    def details(self) -> str:
+        return str(self)
+
+
 def with_inbox(call: Call) -> Call:
-    """Returns a function that falls back to the inbox. If that is denied too, it raises the first error.
+    """Returns a function that falls back to the inbox. If that lacks a right too, it raises the first error.
 
     The function serves one operation, because its searches read each list of the inbox only once.
     """
@@ -48,13 +57,22 @@ def with_inbox(call: Call) -> Call:
             return call(rpc, request)
         except grpc.RpcError as error:
             if error.code() is PERMISSION_DENIED and rpc in in_inbox:
-                with ignoring(PERMISSION_DENIED):
+                try:
                     response: Response | None = in_inbox[rpc](call, request)
+                except grpc.RpcError as of_inbox:
+                    if not _lacks_right(of_inbox):
+                        raise
+                else:
                     if response is not None:
                         return response
             raise
 
     return call_or_use_inbox
+
+
+def _lacks_right(error: grpc.RpcError) -> bool:
+    """Tells a missing right from the denial of one task, which belongs to others or bars the caller."""
+    return error.code() is PERMISSION_DENIED and reason_of(error).code == "MISSING_PERMISSION"
 
 
 def _get(call: Call, id: UserTaskRunId) -> UserTaskRun:
@@ -93,7 +111,8 @@ def _read_list(call: Call, kind: SearchInboxRequest.List, user: str) -> list[Use
     while True:
         page = call(RPC.SearchInbox, request)
         if page.missing_shards:
-            _log.warning("Some user tasks are missing from the list, because their servers do not answer")
+            shards = ", ".join(map(str, page.missing_shards))
+            raise _Unavailable(f"The list of user tasks would be incomplete, because the shards {shards} do not answer")
         tasks += (found.task for found in page.tasks)
         if not page.bookmark:
             return tasks

@@ -31,6 +31,13 @@ def reason_of(error: BaseException | None) -> Reason:
     return Reason(info.reason, dict(info.metadata)) if is_found and info.domain == "littlehorse" else Reason("", {})
 
 
+def input_difference(error: BaseException | None) -> str:
+    """Returns the sentence of a refusal with the reason `OTHER_INPUTS` that names the key and the differing inputs."""
+    # The details omit a long parameter, which the message has in front of its advice.
+    message: str = getattr(error, "details", str)() or ""
+    return reason_of(error).parameters.get("difference") or message.rsplit(" Use another key,", 1)[0]
+
+
 def too_old(details: str) -> str:
     """Explains the status UNIMPLEMENTED."""
     refusal = details.rstrip(".") or "The server does not support this call"

@@ -77,6 +77,9 @@ EXCEPTION_DATA = "_@data"
 WORKFLOW_FRAMES = "_@workflow-frames"
 """Key among the `fields` of a failure: the file, the line and the function of each frame in the workflow."""
 
+SKIPPED_RESULT = "_@skipped"
+"""Key among the `fields` of a failure for which the result of a skipped step is missing. It has a `MissingResult`."""
+
 AWAITED = "@awaited"
 """`specific_failure` of a handler that only marks its node: its outcome goes to an activation, or takes a shortcut."""
 

@@ -15,7 +15,7 @@
 | `raised` in a task | the attributes that the version may read of its exceptions, by class |
 | `masked_fields`, also in a task | the paths that clients must not see, by input, `return` and `event NAME` |
 | `plain_classes`, also in a task or a child | the classes in its signature that have no validators (03/E-7600) |
-| `validated_inputs` | the inputs whose annotations have validators (03/E-8050) |
+| `validated_inputs` | the inputs with validators in their annotations (03/E-8050), or behind a model's bounds |
 | `events` | the contents of the events that it receives, by name |
 | `event_types` | the contract's types of these events, in place of the shared ones (`event_types.py`) |
 | `forms` | the answers of its user tasks, by the names of their UserTaskDefs |

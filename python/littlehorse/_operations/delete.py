@@ -12,6 +12,7 @@ from littlehorse._connection.admin.signed_forms_pb2 import DeleteSignaturesReque
 from littlehorse._connection.reads import PERMISSION_DENIED, Call, find
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations.refusal import OperationRefused
+from littlehorse._runs.fallback.refusals import refusal_reason
 from littlehorse._text.run_ids import run_name
 from littlehorse.model import (
     COMPLETED,
@@ -69,7 +70,8 @@ def delete_with_signatures(call: Call, id: WfRunId, *, force: bool = False) -> i
             return int(call(RPC.DeleteSignatures, DeleteSignaturesRequest(wf_run_id=id)).deleted)
         except grpc.RpcError as error:
             # The server deletes a large run in several steps, and refuses until the last one.
-            if error.code() is not grpc.StatusCode.FAILED_PRECONDITION or time.monotonic() > until:
+            is_held = refusal_reason(error).code == "LEGAL_HOLD"
+            if error.code() is not grpc.StatusCode.FAILED_PRECONDITION or is_held or time.monotonic() > until:
                 raise
         time.sleep(_POLL_SECONDS)
 

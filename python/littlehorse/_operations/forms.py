@@ -41,7 +41,7 @@ def fetch_form(call: Call, id: UserTaskRunId) -> InboxTask:
     with ignoring(PERMISSION_DENIED, UNIMPLEMENTED):
         found: InboxTask = call(RPC.GetInboxTask, id)
         return found
-    task = call(RPC.GetUserTaskRun, id)
+    task = with_inbox(call)(RPC.GetUserTaskRun, id)  # the inbox says why the task is not the caller's
     return InboxTask(task=task, form=call(RPC.GetUserTaskDef, task.user_task_def_id))
 
 
@@ -115,6 +115,18 @@ def _has_type(value: VariableValue, declared: VariableType) -> bool:
     return case is None or case.removeprefix("utc_").upper() == VariableType.Name(declared)
 
 
+def is_deputy(found: InboxTask, user: str) -> bool:
+    """Returns whether a user stands in for the absent user of a task, or has signed it that way (06/E-9120)."""
+    return bool(user) and user == (
+        found.signature.actor if found.signature.HasField("absent_account") else found.deputy
+    )
+
+
+def answering_user(found: InboxTask, user: str) -> str:
+    """Returns the user that a task has after this user's answer. A deputy signs in the name of the absent user."""
+    return found.task.user_id if found.is_signed_form and is_deputy(found, user) else user
+
+
 def save_answers(call: Call, found: InboxTask, user: str, answers: Results, ignores_claim: bool = False) -> UserTaskRun:
     """Adds answers to the draft of a task, and returns the task. Saving a signed form also claims it (06/E-5760)."""
     request = SaveUserTaskRunProgressRequest(
@@ -123,7 +135,7 @@ def save_answers(call: Call, found: InboxTask, user: str, answers: Results, igno
         results=merged_results(found, answers),
         policy="IGNORE_CLAIM" if ignores_claim else "FAIL_IF_CLAIMED_BY_OTHER",
     )
-    if found.has_recorded_values and found.task.status == UNASSIGNED:
+    if (found.has_recorded_values and found.task.status == UNASSIGNED) or is_deputy(found, user):
         return save_in_inbox(call, request)
     saved: UserTaskRun = with_inbox(call)(RPC.SaveUserTaskRunProgress, request)
     return saved
@@ -139,8 +151,8 @@ def submit_answers(call: Call, found: InboxTask, user: str, answers: Results) ->
     request = CompleteUserTaskRunRequest(user_task_run_id=found.task.id, user_id=user, results=results)
     has_emptied_field = any(name in found.task.results and name not in results for name in answers)
     has_other_author = any(it.saved.user_id != user for it in found.task.events if it.HasField("saved"))
-    if has_emptied_field or (found.has_recorded_values and has_other_author):
-        # The contract's RPC would bring back the value of an emptied field, and another person's draft.
+    if has_emptied_field or (found.has_recorded_values and has_other_author) or is_deputy(found, user):
+        # The contract's RPC knows no deputies, and would bring back an emptied field and another person's draft.
         complete_in_inbox(call, request)
     else:
         call(RPC.CompleteUserTaskRun, request)
@@ -151,7 +163,7 @@ def submit_answers(call: Call, found: InboxTask, user: str, answers: Results) ->
         current.CopyFrom(found.task)
         if current.status in (UNASSIGNED, ASSIGNED):
             current.ClearField("results")
-            current.MergeFrom(UserTaskRun(status=DONE, user_id=user, results=results))
+            current.MergeFrom(UserTaskRun(status=DONE, user_id=answering_user(found, user), results=results))
     return current
 
 

@@ -9,6 +9,7 @@ without an operator (06/E-6514).
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
@@ -27,6 +28,8 @@ _VALUE_LENGTH_MAX = 200
 """Longer values are cut in sentences."""
 VARIABLE_KINDS = (ForcedChange.CORRECTION, ForcedChange.RERUN)
 """The kinds of changes whose name is that of a variable."""
+DECISION = re.compile(r"(is_)?(approved?|accept(ed)?|agreed?|granted|ok|signed)")
+"""The names of a field whose False can only mean no (06/E-8119)."""
 
 
 @dataclass(frozen=True, slots=True)

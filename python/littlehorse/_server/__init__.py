@@ -6,6 +6,7 @@ web_supervisor.py       runs the web process as a child
 attempt_drain.py        lets running tasks end before a single server stops
 rpc/                    handlers of cold RPCs
 notifications/, jobs/   work of the leader of the metadata group
+encryption/             converts the files of this server to its key
 traces/                 sends spans to a collector
 delivery/               sends the messages of webhooks and notification channels
 worker_groups.py        the registered workers of a task, and stray workers

@@ -69,6 +69,12 @@ class Kind(IntEnum):
     OWNERSHIP = 26
     APPLICATION = 27
     RELEASE = 28
+    PERSON = 40
+    ABSENCE = 41
+    SIGN_IN = 42
+    MAILBOX = 43
+    ERASURE = 44
+    INDEX_KEY = 45
 
     @property
     def version_numbers(self) -> int:

@@ -1,4 +1,4 @@
-"""Wraps the extension: only this module imports `littlehorse._core`."""
+"""Wraps the extension: of the server, only this module imports `littlehorse._core`."""
 
 from __future__ import annotations
 

@@ -34,6 +34,18 @@ def _grants_everything(acl: ServerACL) -> bool:
     return ACL_ALL_RESOURCES in acl.resources and ALL_ACTIONS in acl.allowed_actions and not (acl.name or acl.prefix)
 
 
+def is_admin_call(services: DataServices, call: Call) -> bool:
+    """Returns whether the caller is an admin of the whole server."""
+    return any(is_admin(Principal.FromString(stored.value)) for stored in principals_of(services, call))
+
+
+def has_all_rights(services: DataServices, call: Call) -> bool:
+    """Returns whether the caller has all rights in its tenant."""
+    principals = [Principal.FromString(stored.value) for stored in principals_of(services, call)]
+    lists = (principal.per_tenant_acls.get(call.tenant, principal.global_acls) for principal in principals)
+    return any(map(is_admin, principals)) or any(_grants_everything(acl) for listed in lists for acl in listed.acls)
+
+
 def may_deploy_code(services: DataServices, call: Call, workflow: str) -> bool:
     """Returns whether the caller has the right `code` for a workflow (A-12)."""
 

@@ -61,6 +61,7 @@ class TokenOwner(NamedTuple):
     issuer: str = ""
     subject: str = ""
     """With the issuer, it identifies the account under all its names. Either is empty if the token lacks it."""
+    email: str = ""
 
 
 class IdentityProvider(Protocol):

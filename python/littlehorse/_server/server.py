@@ -25,6 +25,8 @@ from littlehorse._server.backup.archive_service import ArchiveService
 from littlehorse._server.backup.backup_list import BackupList
 from littlehorse._server.backup.backup_runner import BackupRunner
 from littlehorse._server.backup.conversations import Conversations
+from littlehorse._server.backup.erasures import places
+from littlehorse._server.backup.erasures.publisher import ErasurePublisher
 from littlehorse._server.backup.recovery.coordinator import Coordinator
 from littlehorse._server.backup.recovery.participant import PROCEDURE, Participant
 from littlehorse._server.backup.shard_backup import ShardBackups
@@ -44,11 +46,13 @@ from littlehorse._server.cluster.resync import Resync
 from littlehorse._server.cluster.stopped_shards import StoppedShards
 from littlehorse._server.cluster.transfer.copy_provider import CopyProvider
 from littlehorse._server.definitions import Definitions
+from littlehorse._server.encryption.job import EncryptionJob
+from littlehorse._server.encryption.masked_values import MaskedValues
 from littlehorse._server.engine_settings import engine_settings
 from littlehorse._server.errors import EngineFailed, EngineStopped, FailureKind, RpcError, ServerFailure, StartError
 from littlehorse._server.internal.server_calls_pb2 import AddShardsRequest
 from littlehorse._server.job_thread import JobThread
-from littlehorse._server.jobs.erased_data import ErasedDataRemover
+from littlehorse._server.jobs.erased_data import ErasedDataRemover, sweep_offset_of
 from littlehorse._server.jobs.reclaimed_space import manage_reserve, reclaim_space, reserve_space
 from littlehorse._server.jobs.webhooks import WebhookSender
 from littlehorse._server.monitoring import access_notice, open_files
@@ -66,6 +70,7 @@ from littlehorse._server.named_admins import NamedAdmins
 from littlehorse._server.notifications.notifier import Notifier
 from littlehorse._server.ports import IdentityProvider
 from littlehorse._server.rpc.identity import store_first_objects
+from littlehorse._server.rpc.runs.erasure.repetition import ErasureRepeater
 from littlehorse._server.rpc.table import ColdRpcs
 from littlehorse._server.search.failing_tasks import FailingTasks, TaskName
 from littlehorse._server.server_jobs import create_jobs
@@ -77,6 +82,7 @@ from littlehorse._server.settings.web_process import check_web_settings, link_ur
 from littlehorse._server.storage import atomic_replace, data_copy, orphan_tables
 from littlehorse._server.storage.data_dir import create, require_shard_count, resolve_data_dir, unclean_holder
 from littlehorse._server.storage.doctor import COPIED_IN_USE
+from littlehorse._server.storage.key_source import KeySource, UnusableKey, require_keys
 from littlehorse._server.storage.reserve import free_for_start
 from littlehorse._server.storage.shard_stores import ShardStores
 from littlehorse._server.traces.exporter import SpanExporter
@@ -124,6 +130,8 @@ class Server:
         self.dashboard_address = ""
         """The URL at which its web process listens, while it has one."""
         self._peers = PeerListenConfig.from_config(config)
+        self._key_source = KeySource(config.encryption_key_file, config.encryption_key_command)
+        self._use_keys()
         self._prepare_directory()
         threads = config.threads or default_threads(engine.available_processors())
         limit = config.memory_limit or default_limit(threads)
@@ -165,6 +173,7 @@ class Server:
                 directory, self._engine, self._replicas.all_stores, lambda: self._cluster.slot_table().shards, stores
             )
             self._copy_provider = CopyProvider(directory, self._engine, stores.keep_shards)
+            self._repeater = ErasureRepeater(config.data_dir, self._engine.set_erasing)
             self._scrubber = StoreScrubber(stores)
             self.damage = DamageWatch(config, stores, self.request_stop)
             self.audit = None if config.audit_log is None else AuditLog(config.audit_log, self._engine)
@@ -200,6 +209,16 @@ class Server:
         if stored_shards is not None:
             shard_growth.grow_before_start(stores, wanted)
         return stores, files
+
+    def _use_keys(self) -> None:
+        """Reads the keys, and makes sure that they fit the data before anything is changed. Raises StartError."""
+        try:
+            self._key_source.use()
+            require_keys(self._config.data_dir)
+        except UnusableKey as error:
+            raise StartError(error.sentence, is_permanent=error.is_permanent) from error
+        except OSError as error:
+            raise StartError(describe_error(error), is_permanent=_is_permanent(error)) from error
 
     def _prepare_directory(self) -> None:
         """Creates the data directory, and makes it that of a member if the server is configured with others. Raises
@@ -265,13 +284,16 @@ class Server:
             self._archive = ArchiveService(
                 self._config.data_dir, self._engine, definitions, self._replicas, self._cluster, self._backups
             )
+            erasures = self._create_erasure_publisher(definitions)
+            services = replace(services, erasures=erasures)
             self._cold.serve(replace(self._with_shard_backups(services), cluster=self._cluster, archive=self._archive))
             self.lifecycle.sources += [lambda: self._cluster.problems, lambda: self._resync.problems]
             self.lifecycle.archive = self._archive.current_part
-            self.lifecycle.obstacle = lambda: self._cluster.readiness.obstacle
+            self.lifecycle.obstacle = lambda: self._cluster.readiness.obstacle or self._repeater.obstacle or None
             admins = NamedAdmins(services, list(list_items(self._config.admin)))
             if not self._cluster.has_peers:
                 store_first_objects(services)
+                self._repeater.step(services)
                 admins.step()
                 if all(listener.authentication != NONE for listener in self._listeners):
                     admins.require_any()
@@ -299,27 +321,55 @@ class Server:
         logger.info("serving at %s; recovery applied %.0f log entries in %.1f s", addresses[0], entries, took)
         if self._config.scrub:
             self._scrubber.start()
-        with_cluster = replace(services, cluster=self._cluster)
-        webhooks, notifier = WebhookSender(with_cluster), Notifier(with_cluster)
-        slot_mover = self._create_slot_mover(services)
-        self.lifecycle.sources.append(lambda: self._archive.problems)
-        self.lifecycle.gauges += [self._archive.samples, lambda: replica_samples(self._cluster)]
-        self.lifecycle.sources.append(lambda: self._problems_of_jobs([webhooks, notifier, slot_mover]))
-        leads_metadata = self._cluster.leads_metadata
-        erased_data = ErasedDataRemover(self._engine, lambda: len(services.stores), lambda: self._open_stores)
-        self.lifecycle.sources.append(lambda: erased_data.problems)
-        self._jobs = create_jobs(services, webhooks, notifier, slot_mover, erased_data, leads_metadata)
-        self._jobs += [self._archive.job, self._create_recovery_job(definitions), *self._create_space_jobs()]
-        self._jobs.append(JobThread("admins", admins.step, lambda: True))
-        self._jobs.append(JobThread("damage", lambda: self.damage.step(self._cluster), lambda: True))
-        for job in self._jobs:
-            job.start()
+        self._start_jobs(services, erasures, admins)
         self._listeners = [
             replace(listener, address=at) for listener, at in zip(self._listeners, addresses, strict=True)
         ]
         self.lifecycle.set_listening([listener.address for listener in self._listeners if listener.is_open])
         access_notice.log_access(self._listeners, services)
         return addresses[0]
+
+    def _start_jobs(self, services: Services, erasures: ErasurePublisher, admins: NamedAdmins) -> None:
+        with_cluster = replace(services, cluster=self._cluster)
+        webhooks, notifier = WebhookSender(with_cluster), Notifier(with_cluster)
+        slot_mover = self._create_slot_mover(services)
+        self.lifecycle.sources.append(lambda: self._archive.problems)
+        self.lifecycle.gauges += [self._archive.samples, lambda: replica_samples(self._cluster)]
+        self.lifecycle.sources.append(lambda: self._problems_of_jobs([webhooks, notifier, slot_mover]))
+
+        def leads_metadata() -> bool:
+            # Webhooks and messages would send erased data.
+            return not self._repeater.obstacle and self._cluster.leads_metadata()
+
+        erased_data = self._create_erased_data_remover(services)
+        self._jobs = create_jobs(services, webhooks, notifier, slot_mover, erased_data, leads_metadata)
+        self._jobs += [self._archive.job, self._create_recovery_job(services, erasures), *self._create_space_jobs()]
+        self._jobs.append(JobThread("erasure-records", erasures.step, lambda: True))
+        self._jobs.append(JobThread("repeated-erasures", lambda: self._repeater.step(services), lambda: True))
+        self._jobs.append(JobThread("admins", admins.step, lambda: True))
+        self._jobs.append(JobThread("damage", lambda: self.damage.step(self._cluster), lambda: True))
+        if self._key_source:
+            self._jobs.append(self._create_encryption_job(with_cluster))
+        for job in self._jobs:
+            job.start()
+
+    def _create_encryption_job(self, services: Services) -> JobThread:
+        assert self._stores is not None, "they are open"
+        between_copies = self._backups.between_copies
+        job = EncryptionJob(self._key_source, self._stores, self._engine, MaskedValues(services), between_copies)
+        self._cluster.encryption = job.status
+        self.lifecycle.sources.append(job.problems)
+        return JobThread("encryption", job.step, lambda: True)
+
+    def _create_erasure_publisher(self, definitions: Definitions) -> ErasurePublisher:
+        def archive() -> str:
+            settings = self._archive.settings()
+            return "" if settings is None else settings.directory
+
+        backups = BackupList(self._config.data_dir)
+        publisher = ErasurePublisher(definitions, backups, archive, self._engine.applied_erasures)
+        self.lifecycle.sources.append(publisher.problems)
+        return publisher
 
     def _create_services(self, definitions: Definitions) -> Services:
         """Returns the services that exist before the engine runs."""
@@ -349,14 +399,27 @@ class Server:
         backups = ShardBackups(self._stores, self._engine, cluster, runner, self._conversations)
         return replace(services, back_up=backups.create, upload_backup=backups.upload)
 
-    def _create_recovery_job(self, definitions: Definitions) -> JobThread:
+    def _create_recovery_job(self, services: Services, erasures: ErasurePublisher) -> JobThread:
         assert self._stores is not None, "they are open"
         participant = Participant(
             self._stores, self._engine, self._cluster, self._backups.check, self._archive.between_parts
         )
         self._conversations.offer(PROCEDURE, participant)
-        coordinator = Coordinator(self._stores, self._engine, definitions, self._cluster, self._conversations)
+
+        def on_recovered() -> None:
+            places.write(str(self._config.data_dir), erasures.records())
+            self._wake_jobs()
+
+        coordinator = Coordinator(
+            self._stores, self._engine, services.definitions, self._cluster, self._conversations, on_recovered
+        )
         return JobThread("recovery", coordinator.step, lambda: True)
+
+    def _create_erased_data_remover(self, services: Services) -> ErasedDataRemover:
+        offset_ms = sweep_offset_of(self._config.data_dir)
+        remover = ErasedDataRemover(self._engine, lambda: len(services.stores), lambda: self._open_stores, offset_ms)
+        self.lifecycle.sources.append(lambda: remover.problems)
+        return remover
 
     def _create_slot_mover(self, services: Services) -> SlotMover:
         cluster = self._cluster

@@ -12,6 +12,7 @@ from littlehorse._server.jobs.limit_counter import LimitCounter
 from littlehorse._server.jobs.repairs import RepairRunner
 from littlehorse._server.jobs.webhooks import WebhookSender
 from littlehorse._server.notifications.notifier import Notifier
+from littlehorse._server.notifications.people.courier import Courier
 from littlehorse._server.services import Services
 
 
@@ -29,6 +30,7 @@ def create_jobs(
         JobThread("repairs", RepairRunner(services).step, leads_metadata),
         JobThread("webhooks", webhooks.step, leads_metadata),
         JobThread("notifications", notifier.step, leads_metadata),
+        JobThread("people", Courier(services).step, leads_metadata),
         JobThread("slots", slot_mover.step, leads_metadata, is_urgent=True),
         JobThread("limits", LimitCounter(services).step, leads_metadata, is_urgent=True),
         # Each server compacts its own files.

@@ -9,6 +9,7 @@ from pathlib import Path
 from littlehorse._server.backup.archive_service import ArchiveService
 from littlehorse._server.backup.backup_list import BackupList
 from littlehorse._server.backup.bucket_copy import UploadedBackup
+from littlehorse._server.backup.erasures.publisher import ErasurePublisher
 from littlehorse._server.cluster.local_member import Membership
 from littlehorse._server.data_services import Call, DataServices
 from littlehorse._server.engine_port import RunStore
@@ -18,6 +19,7 @@ from littlehorse._server.search.child_workflows import ChildWorkflows
 from littlehorse._server.search.failing_tasks import FailingTasks
 from littlehorse._server.search.failure_counts import FailureCounts
 from littlehorse._server.search.inbox.listing import SummaryCache
+from littlehorse._server.search.people.survey import Surveys
 from littlehorse.model import UserTaskRunId
 
 
@@ -29,11 +31,13 @@ class Services(DataServices):
     finished backups. `cluster` is this server's membership of its cluster, `archive` the continuous archive of its log.
     `upload_backup` writes a backup to a bucket, to be kept until a time. `wake_jobs` is called after a durable job has
     been created. `dashboard_url` gives the address for links, if any. `metadata_store` is this server's store of the
-    metadata group. `on_disclosure` is called when a signer gets the masked values of a form.
+    metadata group. `on_disclosure` is called when a signer gets the masked values of a form. `erasures` stores the
+    records of erasures beside the backups.
     """
 
     back_up: Callable[[Path], int] | None = None
     backup_list: BackupList | None = None
+    erasures: ErasurePublisher | None = None
     cluster: Membership | None = None
     archive: ArchiveService | None = None
     upload_backup: Callable[[str, int], UploadedBackup] | None = None
@@ -44,6 +48,7 @@ class Services(DataServices):
     failure_counts: FailureCounts = field(default_factory=FailureCounts)
     failing_tasks: FailingTasks = field(default_factory=FailingTasks)
     inbox_summaries: SummaryCache = field(default_factory=SummaryCache)
+    surveys: Surveys = field(default_factory=Surveys)
     child_workflows: ChildWorkflows = field(default_factory=ChildWorkflows)
 
     def require_cluster(self) -> Membership:

@@ -12,6 +12,7 @@ loop runs again, and recorded steps return their results without being executed.
 | `steps`, `journal`, `copies` | execute or replay a step; store its record, also for faster reading |
 | `followed_text` | shows the model's text to followers, and withdraws what the agent rejects |
 | `kept_passes` | keeps a pass that waits for people in memory, so that it needs no replay |
+| `resume_points` | lets any other worker skip the earlier turns of a run with many waits |
 | `supervisor` | ends a pass that waits for people, has left its recorded path, or hangs |
 | `approvals` | describes calls to approvers, and reads their decisions |
 | `recorded_values` | converts results and exceptions to JSON |

@@ -6,16 +6,16 @@ The *dependencies* are the object that the tools of an agent share, such as a cu
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Collection
-from dataclasses import is_dataclass
+from collections.abc import Callable
 from functools import partial
 from types import NoneType
 from typing import Any
 
-from pydantic import BaseModel, PydanticUserError, TypeAdapter, ValidationError
+from pydantic import PydanticUserError, TypeAdapter, ValidationError
 from pydantic_core import to_jsonable_python
 
-from littlehorse.agents.recorded_values import SECRETS, attributes_of
+from littlehorse.agents.fingerprints import objects_in
+from littlehorse.agents.recorded_values import SECRETS
 from littlehorse.agents.renamed_fields import with_present_names
 from littlehorse.agents.run_data import RunData
 from littlehorse.client.values import read
@@ -92,7 +92,7 @@ def _validate(deps_type: object, adapter: TypeAdapter[Any], value: Any) -> Any:
     else:
         text = json.dumps(with_present_names(value, deps_type))
         deps = adapter.validate_json(text, by_alias=True, by_name=True)
-    if _ASTERISKS in text and _has_lost_secret(deps, set()):
+    if _ASTERISKS in text and any(map(_is_lost_secret, objects_in(deps))):
         raise InvalidDeps(
             "The input deps has asterisks instead of a secret, as Pydantic writes them. Give deps as a dict, or load "
             "the secret in the worker, with DurableAgent(deps=...)"
@@ -107,16 +107,8 @@ def _read(value: VariableValue, deps_type: object) -> object:
         raise InvalidDeps(f"The input deps is invalid: {error}") from error
 
 
-def _has_lost_secret(value: Any, seen: set[int]) -> bool:
-    if isinstance(value, SECRETS):
-        return value.get_secret_value() in (_ASTERISKS, _ASTERISKS.encode())
-    if id(value) in seen:
-        return False
-    seen.add(id(value))
-    if isinstance(value, BaseModel) or is_dataclass(value):
-        value = attributes_of(value)
-    parts: Collection[Any] = value if isinstance(value, (list, tuple, set, frozenset)) else ()
-    return any(_has_lost_secret(part, seen) for part in (value.values() if isinstance(value, dict) else parts))
+def _is_lost_secret(value: object) -> bool:
+    return isinstance(value, SECRETS) and value.get_secret_value() in (_ASTERISKS, _ASTERISKS.encode())
 
 
 def _variable_type(adapter: TypeAdapter[Any]) -> VariableType:

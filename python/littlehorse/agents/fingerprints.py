@@ -96,11 +96,17 @@ def is_unchanged(old: object, new: object, is_shared: Callable[[object], bool]) 
     return is_alike and all(is_unchanged(*pair, is_shared) for pair in zip(old.parts, new.parts, strict=True))
 
 
-def fields_of(value: object) -> dict[str, object]:
-    """Returns the attributes of an object. The private ones of a library's record are its caches."""
+def all_fields_of(value: object) -> dict[str, object]:
+    """Returns the attributes of an object, with its slots and with the extra and private ones of a model."""
     found = attributes_of(value)
     if isinstance(value, BaseModel):
         found |= (value.__pydantic_extra__ or {}) | (value.__pydantic_private__ or {})
+    return found
+
+
+def fields_of(value: object) -> dict[str, object]:
+    """Returns the attributes that are the state of an object. The private ones of a library's record are its caches."""
+    found = all_fields_of(value)
     if type(value) is SimpleNamespace or not is_installed(type(value)):
         return found
     return {name: item for name, item in found.items() if not name.startswith("_")}
@@ -114,8 +120,8 @@ def has_only_fields(kind: type) -> bool:
     return (kind is SimpleNamespace or has_declared_fields(kind) or is_plain) and not is_row_class(kind)
 
 
-def classes_in(value: object) -> set[type]:
-    """Returns the classes of a value, and of what its containers and records have."""
+def objects_in(value: object) -> list[object]:
+    """Returns a value, and all that its containers and records have."""
     found: dict[int, object] = {}
     pending: list[Any] = [value]
     while pending:
@@ -125,7 +131,7 @@ def classes_in(value: object) -> set[type]:
                 pending += [*each, *each.values()] if isinstance(each, dict) else each
             elif has_only_fields(type(each)):
                 pending += fields_of(each).values()
-    return set(map(type, found.values()))
+    return list(found.values())
 
 
 def _is_constant(value: object) -> bool:
@@ -148,7 +154,7 @@ def _parts_of(value: Any) -> list[object] | None:
     if kind is dict:
         return [part for pair in value.copy().items() for part in pair]
     if kind is FunctionType:
-        return [id(value.__code__), value.__defaults__, value.__kwdefaults__, vars(value), *_closure_of(value)]
+        return [id(value.__code__), value.__defaults__, value.__kwdefaults__, vars(value), *closure_of(value)]
     if kind is MethodType:
         return [value.__func__, value.__self__]
     if is_row_class(kind):
@@ -166,7 +172,8 @@ def _parts_of(value: Any) -> list[object] | None:
     return [arguments, *others[:1], *(list(items or ()) for items in others[1:3])]
 
 
-def _closure_of(function: FunctionType) -> Iterator[object]:
+def closure_of(function: FunctionType) -> Iterator[object]:
+    """Yields the values that a function has from the functions around it."""
     for cell in function.__closure__ or ():
         with suppress(ValueError):  # the variable has no value yet
             yield cell.cell_contents

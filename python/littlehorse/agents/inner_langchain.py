@@ -18,9 +18,8 @@ from typing import Any
 from langchain_core.language_models import BaseChatModel
 from langchain_core.messages import BaseMessage
 from langchain_core.tools import BaseTool, StructuredTool, Tool
-from pydantic_core import to_jsonable_python
 
-from littlehorse.agents.paths import Call, EnclosingStep, enclosing_step
+from littlehorse.agents.paths import Call, EnclosingStep, enclosing_step, identifying_json
 from littlehorse.agents.recorded_values import decode, encode_exactly
 from littlehorse.agents.recorder import StepRecorder
 
@@ -55,13 +54,9 @@ def _request(recorder: StepRecorder, send: partial[object], is_recorded: bool) -
 def _tool_call(recorder: StepRecorder, call: partial[object], is_recorded: bool) -> Call:
     tool = call.args[0]
     tool_input = call.args[1] if len(call.args) > 1 else call.keywords["tool_input"]
-    arguments = to_jsonable_python(arguments_of(tool, tool_input), bytes_mode="base64", fallback=_name_of_class)
+    arguments = identifying_json(arguments_of(tool, tool_input))
     # If the response has no record, each attempt gets another id. So the id must not be part of the key.
     return recorder._tool_call(tool.name, arguments, call, "")
-
-
-def _name_of_class(value: object) -> str:
-    return type(value).__name__
 
 
 def _foreign_step() -> EnclosingStep | None:

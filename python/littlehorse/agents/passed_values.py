@@ -17,7 +17,7 @@ from littlehorse._values.compiled import converter_for
 from littlehorse._values.notes.format import Note, compact, decode_notes, notes_of, with_notes
 from littlehorse._values.passing.sending import Sender
 from littlehorse._values.registry.standard import loses_factory
-from littlehorse.agents.fingerprints import classes_in
+from littlehorse.agents.fingerprints import objects_in
 from littlehorse.agents.renamed_fields import require_same_fields
 from littlehorse.model import VariableValue
 
@@ -39,8 +39,8 @@ def write(value: object) -> PassedValue | None:
         passed = PassedValue(json=json.loads(message.json_arr)[0])
         if notes := notes_of(message):
             passed["kind"], passed["notes"] = notes[:1].decode(), decode_notes(notes)
-        classes = classes_in(value)
-        if classes != classes_in(read(passed, value)):
+        classes = set(map(type, objects_in(value)))
+        if classes != set(map(type, objects_in(read(passed, value)))):
             return None
     except Exception:  # the code of a class may raise anything, and its message may quote a secret
         return None

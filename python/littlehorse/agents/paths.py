@@ -10,11 +10,12 @@ from __future__ import annotations
 
 import hashlib
 import json
+import reprlib
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from pydantic_core import to_jsonable_python
 
@@ -134,8 +135,7 @@ def begin_inner_run(agent: str | None, prompt: object) -> InnerRunPath | None:
     # A run that 0.4.0 has begun keeps the keys of its nodes and requests.
     if recorder is None or not (is_in_tool or recorder._steps.journal.has_paths):
         return None
-    start = to_jsonable_python([agent, prompt], bytes_mode="base64", fallback=lambda value: type(value).__name__)
-    path = recorder._positions.next_identity(recorder._content("run", "", start))
+    path = recorder._positions.next_identity(recorder._content("run", "", identifying_json([agent, prompt])))
     return InnerRunPath(recorder, path, is_recorded=outer is None or outer.records_steps, is_in_node=outer is None)
 
 
@@ -153,6 +153,16 @@ def is_inside(key: str, outer: str) -> bool:
     """Returns whether a step runs directly in the tool call with the key `outer`."""
     identities = outer, outer.rpartition("/")[0]  # a tool call of Pydantic AI has no number of a try
     return key.startswith(tuple(digest_of(each) + _INNER for each in identities))
+
+
+def identifying_json(value: object) -> Any:
+    """Returns a value as JSON that is the same in each pass. An object without a JSON form is the name of its class."""
+    return to_jsonable_python(value, bytes_mode="base64", fallback=lambda part: type(part).__name__)
+
+
+def title_of(tool: str, arguments: Mapping[str, object]) -> str:
+    """Returns a call as the log shows it."""
+    return f"{tool}({', '.join(f'{key}={reprlib.repr(value)}' for key, value in arguments.items())})"
 
 
 def digest_of(content: object) -> str:

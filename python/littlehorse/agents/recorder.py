@@ -20,7 +20,6 @@ from __future__ import annotations
 import asyncio
 import inspect
 import json
-import reprlib
 import threading
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping
 from concurrent.futures import CancelledError as CancelledInThread
@@ -48,7 +47,7 @@ from littlehorse.agents.failures import (
 )
 from littlehorse.agents.journal import Entry, Record
 from littlehorse.agents.losses import refuse_next_step, report_losses
-from littlehorse.agents.paths import Call, EnclosingStep, Positions, digest_of, enclosing_step, scope_of
+from littlehorse.agents.paths import Call, EnclosingStep, Positions, digest_of, enclosing_step, scope_of, title_of
 from littlehorse.agents.recorded_values import decode, encode_exactly, require_whole_instances
 from littlehorse.agents.renamed_fields import Renamed
 from littlehorse.agents.run_data import RunData
@@ -160,8 +159,8 @@ class StepRecorder:
         return Call(self._content("model", "", request), "request to the model", self._options.model, send)
 
     def _tool_call(self, name: str, arguments: Mapping[str, object], call: Callable[[], object], id: str) -> Call:
-        title = f"{name}({', '.join(f'{key}={reprlib.repr(value)}' for key, value in arguments.items())})"
-        return Call(self._content("tool", name, [id, arguments]), title, self._options.of_tool(name), call, True)
+        content = self._content("tool", name, [id, arguments])
+        return Call(content, title_of(name, arguments), self._options.of_tool(name), call, is_tool=True)
 
     def _from_thread(self, call: Coroutine[Any, Any, Result]) -> Result:
         """Waits for a step in the thread of a function without `async`."""
@@ -363,11 +362,11 @@ class StepRecorder:
         self._positions.last_response = step.key if is_response else None
         return result
 
-    async def _restore(self, record: Record) -> None:
-        journal = self._steps.journal
+    async def _restore(self, record: Record, **others: RunData) -> None:
+        """Repeats the recorded changes of the dependencies and of `others`. A lost change may fail the run."""
+        journal, targets = self._steps.journal, {"deps": self._deps_state, **others}
         try:
-            losses = self._changes.restore({"deps": self._deps_state}, record, is_strict=journal.has_paths)
-            report_losses(journal, losses)
+            report_losses(journal, self._changes.restore(targets, record, is_strict=journal.has_paths))
         except (Unsupported, Renamed) as error:
             await self._steps.interrupt(error)
 

@@ -16,7 +16,7 @@ from typing import Any, TypedDict
 from pydantic import BaseModel
 
 from littlehorse._values.classes import is_installed
-from littlehorse.agents.recorded_values import attributes_of
+from littlehorse.agents.fingerprints import all_fields_of
 
 PLACES_MAX = 50_000
 """Number of places that are searched, from the outermost ones inwards. A cache that all runs share may be huge."""
@@ -104,7 +104,7 @@ def _parts_of(holder: object, *, is_root: bool) -> Iterator[tuple[Hop, object]]:
         for index, item in enumerate(tuple(holder)):
             yield [index], item
     elif is_root or _is_record(holder):
-        yield from attributes_of(holder).items()
+        yield from all_fields_of(holder).items()
 
 
 def _part_at(root: Any, names: Names) -> object:
@@ -112,7 +112,7 @@ def _part_at(root: Any, names: Names) -> object:
         if isinstance(root, list | tuple | deque):
             root = root[name] if isinstance(name, int) and 0 <= name < len(root) else _MISSING
         else:
-            parts: dict[Any, object] = root if isinstance(root, dict) else attributes_of(root)
+            parts: dict[Any, object] = root if isinstance(root, dict) else all_fields_of(root)
             root = parts.get(name, _MISSING)
     return root
 

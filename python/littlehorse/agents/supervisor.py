@@ -40,6 +40,7 @@ class Supervisor:
         for scope in filter(is_inner, self._has_only_requests):
             self.allow_other_requests(scope)
         self._replayed = defaultdict[str, asyncio.Event](asyncio.Event)
+        self._reached = defaultdict[str, dict[str, None]](dict)
         self._running: set[asyncio.Task[object]] = set()
         self._blocked: dict[asyncio.Task[object], str] = {}
         self._reviews: dict[asyncio.Task[object], Review] = {}
@@ -47,11 +48,20 @@ class Supervisor:
         self._is_closed = False
 
     def visit(self, key: str) -> None:
-        """Notes that the loop has reached a recorded step."""
+        """Notes that the loop has reached a step or a form."""
         scope = scope_of(key)
         self._unvisited[scope].discard(key)
+        self._reached[scope][key] = None
         if not self._unvisited[scope]:
             self._replayed[scope].set()
+
+    def is_replaying(self, scope: str) -> bool:
+        """Returns whether a scope has recorded steps that the loop has yet to reach."""
+        return bool(self._unvisited[scope])
+
+    def reached(self, scope: str) -> list[str]:
+        """Returns the keys of the steps and forms that the loop has reached in a scope, in their order."""
+        return list(self._reached[scope])
 
     def allow_other_requests(self, scope: str) -> None:
         """Lets a scope ask its model other questions than before, unless a tool call has depended on the responses.
@@ -77,6 +87,7 @@ class Supervisor:
             self._blocked[task] = key
             self.restart_timer()
             await self._replayed[scope].wait()
+        self.visit(key)
 
     def require_visited(self, scope: str) -> None:
         """Raises Diverged if a loop has ended without one of its recorded tool calls or answers."""

@@ -31,6 +31,7 @@ from littlehorse.client.errors import (
 from littlehorse.client.events import Event, SentEvent
 from littlehorse.client.following import Progress, StepChange
 from littlehorse.client.forms import Field, UserTaskStatus
+from littlehorse.client.holds import LegalHold
 from littlehorse.client.run_events import RunEvents
 from littlehorse.client.run_lists import Range, RunFilters, RunPage, RunRow
 from littlehorse.client.schedule_status import ScheduleStart, ScheduleStatus
@@ -60,6 +61,7 @@ __all__ = [
     "Field",
     "InvalidRequest",
     "JobStarter",
+    "LegalHold",
     "Limit",
     "MaskedValue",
     "NotAllowed",

@@ -12,6 +12,7 @@ from littlehorse._text.json_numbers import write_json
 from littlehorse._values.converter import json_text
 from littlehorse._values.converter.json_values import to_json_step
 from littlehorse._values.passing.answers import is_written_by_field, omitted_keys, writable_answer
+from littlehorse._values.readers.finished_answers import changed_answers, changed_defaults
 from littlehorse._values.readers.json_text import read_json
 from littlehorse._values.readers.schema_values import by_field_name, field_name
 from littlehorse._values.schemas import record_schema_of
@@ -108,11 +109,18 @@ def answers_of(instance: Any, task: InboxTask, is_draft: bool) -> dict[str, Any]
     """Returns the values of an instance, without the defaults of fields that an older form lacks (09/E-1396).
 
     The default of an omitted field is only sent to complete a task that has no value for that field (06/E-5320).
+    Raises InvalidRequest if the workflow's validation would change a value that has already been validated (06/E-8051).
     """
+    if changed := changed_answers(instance):
+        raise InvalidRequest(
+            f"The workflow validates each answer, which would change {', '.join(changed)} of this "
+            f"{type(instance).__name__} a second time. Pass a dict with the values that a person would enter"
+        )
     values = writable_answer(instance) if is_written_by_field(instance) else to_json_step(instance)
     if omitted := omitted_keys(instance):
         schema = read_json(task.form_schema) if task.form_schema else {"properties": {}}
         kept = {key for key in omitted if is_draft or field_name(key, schema) in task.task.results}
+        kept |= changed_defaults(instance)
         values = {key: value for key, value in values.items() if key not in kept}
     names = {field.name for field in task.form.fields}
     if values.keys() <= names:

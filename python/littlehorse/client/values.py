@@ -53,7 +53,8 @@ def to_request_value(
     """Converts a value for a request; raises InvalidRequest that contains `name`."""
     if type(value) is VariableValue and definition.WhichOneof("defined_type") in _NATIVE_CONTAINERS:
         return _as_native_container(value, name, definition)
-    write = partial(send_content, declared=definition) if has_notes else partial(to_typed_value, definition=definition)
+    send = partial(send_content, declared=definition, is_entrance=True)
+    write = send if has_notes else partial(to_typed_value, definition=definition)
     try:
         written = written_with_numbers(write, value)
     except (SerdeException, ValueError, TypeError) as error:

@@ -49,7 +49,7 @@ class FreezingChoices:
     stores_defaults: bool = False
     """Whether the settings in defaults and classes are stored, so that the server can pass all arguments by name.
 
-    Otherwise workers supply them, and calls keep their argument binding (decision 077).
+    Otherwise workers supply them, and calls keep their argument binding (decision 072).
     """
     worker_supplied_settings: frozenset[VariableKey] = frozenset()
     """The variables that a run reads from its worker, instead of from the bundle."""
@@ -98,6 +98,8 @@ class CompiledWorkflow:
     warnings: tuple[str, ...] = ()
     shown_masks: tuple[CompileError, ...] = ()
     """The masked values that go into events or user tasks."""
+    readable_arguments: frozenset[tuple[str, str]] = frozenset()
+    """The tasks and masked parameters whose arguments only a mask in the TaskDef hides."""
     has_exact_masks: bool = True
     """Whether the most exact analysis of masks has finished within its budget."""
     choices: FreezingChoices = field(default_factory=FreezingChoices)

@@ -355,7 +355,7 @@ def ask_signed[T](
         form: As in `ask`.
         user: As in `ask`.
         group: As in `ask`.
-        exclude: The people who may not answer: names, or earlier results, which stand for their user and actor.
+        exclude: The people who may not answer: names, or earlier results, which stand for all people that they name.
             `started_by()` is the name of the person who has started the run.
         distinct: Any name. The forms of a run that have the same name need different people.
         shows: The values that the form shows, and that its signature covers: constant names of the variables at this
@@ -405,14 +405,15 @@ def _shown_values(paths: Iterable[str], variables: Mapping[str, object]) -> dict
 
 
 async def _take_answer(form: type, prefill: object, remind: object, remind_after: object) -> DirectAnswer:
-    from littlehorse._values.converter.json_values import to_json_value
-    from littlehorse._values.passing.answers import omitted_keys, writable_answer
+    from littlehorse._values.passing.answers import omitted_keys
+    from littlehorse._values.readers.finished_answers import answer_in_test
     from littlehorse._values.readers.form_files import with_files
     from littlehorse.durable.library.primitives import _remind, reminder_delays  # these are slow to import
+    from littlehorse.durable.values.finished_prefills import read_prefilled, unstable_parts
     from littlehorse.durable.values.prefill import kept_values, prefilled_results
     from littlehorse.durable.values.user_tasks import accepting_timedeltas
 
-    results = prefilled_results(form, prefill)
+    results, unstable = prefilled_results(form, prefill), unstable_parts(form, prefill)
     mailbox = _mailbox(f"the form {form.__name__}")
     delays = accepting_timedeltas(reminder_delays)(remind, remind_after)
     now = asyncio.get_running_loop().time()
@@ -423,8 +424,11 @@ async def _take_answer(form: type, prefill: object, remind: object, remind_after
         if reminding is not None:
             reminding.cancel()
     kept = kept_values(form, omitted_keys(given.form), results) if results else {}
-    content = with_files(to_json_value(writable_answer(given.form)) | kept, form) if kept else as_sent(given.form)
-    return given._replace(form=read_entering_content(content, form, f"The form {form.__name__}"))
+    what = f"The form {form.__name__}"
+    if not kept and unstable is None:
+        return given._replace(form=read_entering_content(as_sent(given.form), form, what))
+    data, notes = answer_in_test(given.form)
+    return given._replace(form=read_prefilled(with_files(NotedContent(data | kept, notes), form), form, unstable, what))
 
 
 async def emit(name: str, content: object = None, /) -> None:

@@ -21,6 +21,7 @@ from langgraph.checkpoint.base import (
     writes_sort_key,
 )
 from langgraph.checkpoint.serde.types import ERROR, INTERRUPT, RESUME
+from langgraph.types import Interrupt
 
 from littlehorse.agents.journal import Record
 from littlehorse.agents.paths import digest_of
@@ -115,12 +116,13 @@ class JournalCheckpointer(BaseCheckpointSaver[int]):
             # The node has used the latest response, and a person may see it. So a later error must not discard it.
             self._loop._positions.last_response = None
         kept = [(channel, value) for channel, value in writes if not (has_failed and channel == RESUME)]
+        asked = [each for channel, value in kept if channel == INTERRUPT for each in value]
         record = {
             "id": config["configurable"]["checkpoint_id"],
             "task": task_id,
             "path": task_path,
             "writes": [[channel, self._loop.values.encode(value, self.serde)] for channel, value in kept],
-            "interrupts": [each.id for channel, value in kept if channel == INTERRUPT for each in value],
+            "interrupts": [each.id for each in asked if isinstance(each, Interrupt)],
         }
         has_finished = not (has_failed or record["interrupts"])
         # A hook may have changed a message in place, as a guardrail does, which only the next checkpoint shows.

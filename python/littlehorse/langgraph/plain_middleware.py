@@ -15,6 +15,7 @@ from weakref import WeakKeyDictionary
 
 from langgraph.prebuilt import ToolNode
 
+from littlehorse.agents.fingerprints import closure_of
 from littlehorse.agents.recorder import in_thread
 from littlehorse.langgraph.recorded_calls import current_loop
 
@@ -66,12 +67,4 @@ def methods_behind(function: object) -> Iterator[MethodType]:
             yield each
         elif isinstance(each, FunctionType) and each not in seen:
             seen.add(each)
-            pending += _closure_of(each)
-
-
-def _closure_of(function: FunctionType) -> Iterator[object]:
-    for cell in function.__closure__ or ():
-        try:
-            yield cell.cell_contents
-        except ValueError:  # the variable has no value in this kind of agent
-            continue
+            pending += closure_of(each)

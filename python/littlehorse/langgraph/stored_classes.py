@@ -5,7 +5,6 @@ LangGraph passes the stored fields to the constructor of the present class, and 
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import is_dataclass
@@ -16,6 +15,7 @@ from pydantic import BaseModel
 
 from littlehorse._values.classes import declared_fields
 from littlehorse.agents.journal import Journal
+from littlehorse.agents.recorded_values import _class_named
 from littlehorse.agents.renamed_fields import require_no_rename, require_same_fields
 
 _PREFIX = "class/"
@@ -28,7 +28,7 @@ def note_class(journal: Journal, module: str, name: str) -> None:
     """Notes the fields of a class, and of the classes in these fields."""
     if module.partition(".")[0] in LANGCHAIN_PACKAGES:
         return
-    for kind in classes_in([_find_class(module, name)]):
+    for kind in classes_in([_class_named(f"{module}:{name}")]):
         key = f"{_PREFIX}{kind.__module__}:{kind.__name__}"
         record = {"names": list(declared_fields(kind))}
         is_own = kind.__module__.partition(".")[0] not in LANGCHAIN_PACKAGES
@@ -41,17 +41,12 @@ def require_same_classes(journal: Journal) -> None:
     if not journal.has_paths:  # 11/E-6614
         return
     for key, record in journal.records.items():
-        if key.startswith(_PREFIX) and (kind := _find_class(*key.removeprefix(_PREFIX).split(":", 1))):
+        if key.startswith(_PREFIX) and (kind := _class_named(key.removeprefix(_PREFIX))):
             names = record["names"]
             if issubclass(kind, BaseModel):
                 require_same_fields(kind, names, names)
             else:  # LangGraph does not know `formerly`
                 require_no_rename(kind.__name__, names, names, declared_fields(kind), "Declare the old field again")
-
-
-def _find_class(module: str, name: str) -> type | None:
-    found = getattr(sys.modules.get(module), name, None)
-    return found if isinstance(found, type) else None
 
 
 def classes_in(annotations: Iterable[Any]) -> list[type]:

@@ -20,6 +20,7 @@ from littlehorse.agents.journal import Record
 from littlehorse.agents.loop import Loop
 from littlehorse.agents.losses import dropped_as_before, report_losses
 from littlehorse.agents.renamed_fields import layout_of, present_path
+from littlehorse.agents.resume_points import DEPS_KEY
 from littlehorse.model import VariableValue
 from littlehorse.openai_agents.carried_context import CarriedContext, texts_in
 from littlehorse.openai_agents.followed_text import ResponseTexts
@@ -34,6 +35,7 @@ from littlehorse.openai_agents.recorded_agents import (
     run_of,
     supported_agents,
 )
+from littlehorse.openai_agents.resumed_runs import ResumedRuns
 
 wrap_runner()
 
@@ -79,8 +81,8 @@ class AgentLoop(Loop):
     def recorded_changes(self) -> list[Record]:
         """Returns what each step has changed in the context. Those of inner agents are left out."""
         records = self._steps.journal.records
-        inner = {record.get("context_key") for record in records.values()}
-        return [record["deps"] for key, record in records.items() if "deps" in record and key not in inner]
+        others = {DEPS_KEY, *(record.get("context_key") for record in records.values())}
+        return [record["deps"] for key, record in records.items() if "deps" in record and key not in others]
 
     def shown_texts(self) -> str | None:
         """Returns what the conversation shows, if a function has built the context; otherwise None."""
@@ -159,15 +161,20 @@ class DurableAgent(DurableLoop):
         recorded = RecordedAgents(loop, texts=texts)
         agent = self._starting_agent(recorded, loop._carried.get("agent"))
         config = recorded.config(self._config)
-        texts.expect_input_checks(len([*agent.input_guardrails, *(config.input_guardrails or ())]))
         loop.messages.append({"role": "user", "content": prompt})
-        result = await self._continue(loop, agent, list(loop.messages), config, loop.deps)
+        resumed = ResumedRuns(loop, recorded, self._agents[0])
+        if (state := await resumed.restore(agent, self._max_turns)) is not None:
+            result = await self._continue(loop, agent, state, config, None)
+        else:
+            texts.expect_input_checks(len([*agent.input_guardrails, *(config.input_guardrails or ())]))
+            result = await self._continue(loop, agent, list(loop.messages), config, loop.deps)
         loop.messages = result.to_input_list()
         while result.interruptions or result.checkpoint_reason is not None:  # the provider may pause a long response
             state = result.to_state()
             await asyncio.gather(
                 *(_decide(loop, run_of(call.agent) or recorded, state, call) for call in result.interruptions)
             )
+            resumed.on_decided(state)
             result = await self._continue(loop, agent, state, config, None)
             loop.messages = result.to_input_list()
         _require_output(result)

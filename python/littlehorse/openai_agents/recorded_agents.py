@@ -54,7 +54,7 @@ current_agent_tool: ContextVar[AgentToolCall | None] = ContextVar("agent_tool", 
 
 def supported_agents(first: Agent[Any], *, with_tools: bool = False) -> list[Agent[Any]]:
     """Returns an agent and those that it can hand off to, or also call `with_tools`. Raises Unsupported."""
-    found = [first]
+    found = _reachable_agents(first, with_tools)
     for agent in found:
         if agent.mcp_servers:
             raise Unsupported(f"The MCP servers of {agent.name} cannot be recorded: call them from function tools")
@@ -64,9 +64,6 @@ def supported_agents(first: Agent[Any], *, with_tools: bool = False) -> list[Age
         for each in agent.handoffs:
             if isinstance(each, Handoff) and _target_of(each) is None:
                 raise Unsupported(f"The handoff {each.tool_name} has no fixed agent: create it with handoff(agent)")
-        for other in _next_agents(agent, with_tools):
-            if not any(other is each for each in found):
-                found.append(other)
     return found
 
 
@@ -90,18 +87,20 @@ def parameters_of(tool: object) -> list[str]:
     return list(tool.params_json_schema.get("properties", ())) if isinstance(tool, FunctionTool) else []
 
 
-def _next_agents(agent: Agent[Any], with_tools: bool) -> list[Agent[Any]]:
-    targets = [each if isinstance(each, Agent) else _target_of(each) for each in agent.handoffs]
-    called = [_agent_of(tool) for tool in agent.tools if with_tools]
-    return [each for each in (*targets, *called) if each is not None]
+def _reachable_agents(first: Agent[Any], with_tools: bool) -> list[Agent[Any]]:
+    found = [first]
+    for agent in found:
+        targets = [each if isinstance(each, Agent) else _target_of(each) for each in agent.handoffs]
+        called = [_agent_of(tool) for tool in agent.tools if with_tools]
+        for other in (*targets, *called):
+            if other is not None and not any(other is each for each in found):
+                found.append(other)
+    return found
 
 
 def has_function_tools(first: Agent[Any]) -> bool:
     """Returns whether an agent has a function tool, or can hand off to one that has."""
-    found = [first]
-    for agent in found:
-        found += [other for other in _next_agents(agent, False) if not any(other is each for each in found)]
-    return any(isinstance(tool, FunctionTool) for agent in found for tool in agent.tools)
+    return any(isinstance(tool, FunctionTool) for agent in _reachable_agents(first, False) for tool in agent.tools)
 
 
 def _agent_of(tool: object) -> Agent[Any] | None:
@@ -142,11 +141,11 @@ class RecordedAgents:
         self._copies: dict[int, Agent[Any]] = {}
         self._inner_runs: dict[str, RecordedAgents] = {}
         self._guardrails = RecordedGuardrails(self)
-        self._turn = 0
+        self.turn = 0
 
     def unique_id(self, call_id: str) -> str:
         """Identifies a call of the latest response. Some models use the same ids in each turn."""
-        id = f"{self.path}{'/' if self.path else ''}{self._turn}/{call_id}"
+        id = f"{self.path}{'/' if self.path else ''}{self.turn}/{call_id}"
         return id if self.place is None else self.place.call_id(id)
 
     def inner_run(self, path: str) -> RecordedAgents:
@@ -206,7 +205,7 @@ class RecordedAgents:
         return self._copies[id(agent)]
 
     def _request_identity(self) -> object:
-        return [self.path, self._turn] if self.path else self._turn
+        return [self.path, self.turn] if self.path else self.turn
 
     async def _step(self, call: Call, **options: Any) -> Any:
         own = replace(call, encode=encode_exactly, decode=decode, **options)
@@ -273,7 +272,7 @@ class RecordedAgents:
 
     def _begin_turn(self, output: Iterable[TResponseOutputItem]) -> None:
         """Puts an approver's changes into the response, so that guardrails, the tool and the model all see them."""
-        self._turn += 1
+        self.turn += 1
         if self.recorder._is_in_step or not isinstance(self.recorder, Loop):
             return
         for item in output:

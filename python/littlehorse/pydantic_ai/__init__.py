@@ -10,6 +10,7 @@ of open runs do.
 | `durability`, `recorded_calls`, `approvals` | connect the model, tools, outputs and approvals to steps |
 | `inner_agents` | records the agents that tools run |
 | `recorded_requests` | keeps past requests as the model has read them |
+| `resumed_turns` | skips the past turns of a run with many waits |
 | `run_changes`, `compaction_requests` | convert what a tool changes in its run to JSON |
 | `task_per_call/` | continues the runs of WfSpecs that have a task for each request and each tool call |
 

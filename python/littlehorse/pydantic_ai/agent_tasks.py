@@ -78,7 +78,7 @@ class AgentPass(LoopPass):
         settings = self._settings
         run_id = self.steps.journal.records["run"]["id"]
         own_deps = settings.dependencies.create(deps)
-        changes = RunChanges(settings.dependencies.state_of(own_deps, deps), self.steps)
+        changes = RunChanges(self.steps, settings.options, settings.dependencies.state_of(own_deps, deps))
         capabilities: list[AbstractCapability[Any]] = [
             Durability(settings.name, self.steps, settings.options, self._decisions, changes, self._on_turn)
         ]

@@ -43,9 +43,9 @@ from littlehorse.agents.agent_workflow import AgentOptions
 from littlehorse.agents.approvals import InvalidAnswer, Review, refusal_text
 from littlehorse.agents.recorded_values import decode
 from littlehorse.pydantic_ai.approvals import Decisions, approval_request, check_edit
-from littlehorse.pydantic_ai.inner_agents import InnerSteps
 from littlehorse.pydantic_ai.recorded_calls import RecordedModel, RecordedToolset, encode_result
 from littlehorse.pydantic_ai.recorded_requests import RecordedRequests
+from littlehorse.pydantic_ai.resumed_turns import ResumedTurns
 from littlehorse.pydantic_ai.run_changes import RunChanges
 from littlehorse.pydantic_ai.steps import TurnSteps
 
@@ -105,7 +105,7 @@ class Durability(BaseDurabilityCapability[Any]):
         self._changes = changes
         self._on_turn = on_turn
         self._requests = RecordedRequests(steps)
-        self._inner_steps = InnerSteps(steps, options, changes)
+        self._resumed = ResumedTurns(steps, changes)
 
     @property
     def in_durable_context(self) -> bool:
@@ -121,7 +121,7 @@ class Durability(BaseDurabilityCapability[Any]):
 
     def get_wrapper_toolset(self, toolset: AbstractToolset[Any]) -> AbstractToolset[Any]:
         """Records the calls of all tools."""
-        return RecordedToolset(toolset, self._steps, self._options, self._decisions, self._changes, self._inner_steps)
+        return RecordedToolset(toolset, self._steps, self._options, self._decisions, self._changes)
 
     def get_wrapper_model(self, model: Model) -> Model:
         """Records the responses of whichever model serves a request."""
@@ -144,6 +144,7 @@ class Durability(BaseDurabilityCapability[Any]):
     async def before_node_run(self, ctx: RunContext[Any], *, node: Any) -> Any:
         """Begins a turn."""
         if isinstance(node, ModelRequestNode):
+            await self._resumed.before_turn(ctx, node)
             self._steps.turn += 1
             self._requests.begin_turn(node.request)
             self._on_turn(ctx, node.request)

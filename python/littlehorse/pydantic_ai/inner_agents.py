@@ -26,23 +26,9 @@ from pydantic_ai.capabilities import AbstractCapability, CapabilityOrdering
 from pydantic_ai.durable_exec import JSON_CODEC
 from pydantic_ai.models import CompletedStreamedResponse, Model, ModelRequestParameters, StreamedResponse
 from pydantic_ai.models.wrapper import WrapperModel
-from pydantic_core import to_jsonable_python
 
-from littlehorse.agents.agent_workflow import AgentOptions
-from littlehorse.agents.paths import InnerRunPath, begin_inner_run
+from littlehorse.agents.paths import InnerRunPath, begin_inner_run, identifying_json
 from littlehorse.agents.recorded_values import decode, encode_exactly
-from littlehorse.agents.recorder import StepRecorder
-from littlehorse.agents.steps import Steps
-from littlehorse.pydantic_ai.run_changes import RunChanges
-
-
-class InnerSteps(StepRecorder):
-    """The steps inside the tools of one pass."""
-
-    def __init__(self, steps: Steps, options: AgentOptions, changes: RunChanges) -> None:
-        super().__init__(steps, options)
-        self._changes = changes.state
-        self._deps_state = changes.deps_state
 
 
 @cache
@@ -57,10 +43,6 @@ def wrap_agents() -> None:
         return original(agent, user_prompt, **options)  # type: ignore[call-overload]
 
     Agent.iter = iterate  # type: ignore[method-assign, assignment]
-
-
-def _name_of_class(value: object) -> str:
-    return type(value).__name__
 
 
 class InnerRun(AbstractCapability[Any]):
@@ -150,9 +132,8 @@ class InnerToolset(WrapperToolset[Any]):
             call = self.wrapped.call_tool(name, tool_args, ctx, tool)
             return await (recorder._steps.finish_despite_interruption(call) if runs_in_thread(tool) else call)
 
-        arguments = to_jsonable_python(tool_args, bytes_mode="base64", fallback=_name_of_class)
         id = self.run.call_id(f"{self.run.path}/{ctx.run_step}/{ctx.tool_call_id}")
-        call = self.run.adapt(recorder._tool_call(name, arguments, invoke, id))
+        call = self.run.adapt(recorder._tool_call(name, identifying_json(tool_args), invoke, id))
         return await recorder._step(replace(call, context=ctx.deps, encode=encode_exactly, decode=decode))
 
 

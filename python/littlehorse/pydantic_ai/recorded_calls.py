@@ -6,7 +6,6 @@ is one request to the model with the tool calls of its response.
 
 from __future__ import annotations
 
-import reprlib
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
@@ -38,10 +37,11 @@ from pydantic_ai.models.wrapper import WrapperModel
 from pydantic_core import PydanticSerializationError, SchemaValidator, core_schema
 
 from littlehorse.agents.agent_workflow import AgentOptions, StepOptions
+from littlehorse.agents.paths import title_of
 from littlehorse.agents.recorded_values import decode, encode
 from littlehorse.agents.steps import Step, deadline_of, time_limit
 from littlehorse.pydantic_ai.approvals import Decisions
-from littlehorse.pydantic_ai.inner_agents import InnerSteps, runs_in_thread
+from littlehorse.pydantic_ai.inner_agents import runs_in_thread
 from littlehorse.pydantic_ai.recorded_requests import RecordedRequests
 from littlehorse.pydantic_ai.run_changes import RunChanges
 from littlehorse.pydantic_ai.steps import TurnSteps
@@ -193,7 +193,6 @@ class RecordedToolset(WrapperToolset[Any]):
     options: AgentOptions
     decisions: Decisions
     changes: RunChanges
-    inner_steps: InnerSteps
 
     async def get_tools(self, ctx: RunContext[Any]) -> dict[str, ToolsetTool[Any]]:
         """Returns the tools, and stand-ins for those that were used in this turn but do not exist any more."""
@@ -213,7 +212,7 @@ class RecordedToolset(WrapperToolset[Any]):
         self, name: str, tool_args: dict[str, Any], ctx: RunContext[Any], tool: ToolsetTool[Any]
     ) -> Any:
         """Returns the result of a tool."""
-        title = f"{name}({', '.join(f'{key}={reprlib.repr(value)}' for key, value in tool_args.items())})"
+        title = title_of(name, tool_args)
         step = self.steps.next(f"tool/{name}/{ctx.tool_call_id}", title, self.options.of_tool(name), is_tool=True)
         if (record := self.steps.journal.records.get(step.key)) is not None:
             await self.changes.repeat(ctx, record)
@@ -227,7 +226,7 @@ class RecordedToolset(WrapperToolset[Any]):
             raise ApprovalRequired  # the decision has the arguments, even if a release has dropped the approval
         async with self.steps.execute(step) as record:
             record["tool"] = name
-            with self.inner_steps._inside(step, record), self.changes.recording(ctx, record) as own:
+            with self.changes._inside(step, record), self.changes.recording(ctx, record) as own:
                 call = self.wrapped.call_tool(name, tool_args, own, tool)
                 result = await (self.steps.finish_despite_interruption(call) if runs_in_thread(tool) else call)
             record["result"] = encode_result(result, name)

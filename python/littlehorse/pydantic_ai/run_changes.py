@@ -6,7 +6,7 @@ and change `ctx.deps` and `ctx.metadata`.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from copy import copy
 from dataclasses import replace
@@ -15,13 +15,12 @@ from typing import Any, NoReturn
 from pydantic_ai import RunContext, RunUsage, UserError
 from pydantic_ai.run import PendingMessage, PendingMessageQueue  # type: ignore[attr-defined]
 
-from littlehorse.agents.failures import Unsupported
+from littlehorse.agents.agent_workflow import AgentOptions
 from littlehorse.agents.journal import Record
-from littlehorse.agents.losses import refuse_next_step, report_losses
+from littlehorse.agents.losses import refuse_next_step
 from littlehorse.agents.recorded_values import decode, encode
-from littlehorse.agents.renamed_fields import Renamed
+from littlehorse.agents.recorder import StepRecorder
 from littlehorse.agents.run_data import RunData
-from littlehorse.agents.state_changes import changes_of
 from littlehorse.agents.steps import Steps
 from littlehorse.pydantic_ai.compaction_requests import encode_compaction, pending_compaction, restore_compaction
 
@@ -77,17 +76,12 @@ class InFlightGuard:
     register = start
 
 
-class RunChanges:
-    """The changes of all tool calls in one pass through the loop.
+class RunChanges(StepRecorder):
+    """The changes of all tool calls in one pass through the loop. It also records the steps inside these calls."""
 
-    Parameters: `deps_state` is the part of the dependencies that belongs to the run, and `steps` are interrupted
-    if a lost change fails the run.
-    """
-
-    def __init__(self, deps_state: RunData, steps: Steps) -> None:
-        self._steps = steps
-        self.deps_state = deps_state
-        self.state = changes_of(steps.journal)
+    def __init__(self, steps: Steps, options: AgentOptions, deps_state: RunData) -> None:
+        super().__init__(steps, options)
+        self._deps_state = deps_state
 
     @contextmanager
     def recording(self, ctx: RunContext[Any], record: Record) -> Iterator[RunContext[Any]]:
@@ -112,7 +106,7 @@ class RunChanges:
         """Adds to `record` what a block changes in a context."""
         usage, compaction = copy(ctx.usage), pending_compaction(ctx)
         try:
-            with self.state.observing(self._targets(ctx), record):
+            with self._changes.observing({"deps": self._deps_state, "metadata": RunData(ctx.metadata)}, record):
                 yield
         finally:
             refuse_next_step(self._steps, record)
@@ -121,7 +115,7 @@ class RunChanges:
             if ctx._cancellation is not None and ctx._cancellation.cancel_requested:
                 record["cancels"] = True
             if (pending := pending_compaction(ctx)) is not None and pending is not compaction:
-                record["compaction"] = {"version": self.state.next_version(), **encode_compaction(ctx)}
+                record["compaction"] = {"version": self._changes.next_version(), **encode_compaction(ctx)}
 
     async def repeat(self, ctx: RunContext[Any], record: Record) -> None:
         """Applies the recorded changes of a tool."""
@@ -130,15 +124,8 @@ class RunChanges:
             ctx.usage.incr(usage)
         for method, arguments in record.get("queue", ()):
             getattr(ctx.pending_messages, method)(*decode(arguments))
-        journal = self._steps.journal
-        try:
-            report_losses(journal, self.state.restore(self._targets(ctx), record, is_strict=journal.has_paths))
-        except (Unsupported, Renamed) as error:
-            await self._steps.interrupt(error)
-        if "compaction" in record and self.state.advance("compaction", "", record["compaction"]["version"]):
+        await self._restore(record, metadata=RunData(ctx.metadata))
+        if "compaction" in record and self._changes.advance("compaction", "", record["compaction"]["version"]):
             restore_compaction(ctx, record["compaction"])
         if "cancels" in record:
             ctx.cancel()
-
-    def _targets(self, ctx: RunContext[Any]) -> Mapping[str, RunData]:
-        return {"deps": self.deps_state, "metadata": RunData(ctx.metadata)}

@@ -13,8 +13,9 @@ import contextlib
 import itertools
 import math
 import shutil
+import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -22,20 +23,23 @@ from typing import Any, NoReturn
 
 from rocksdict import (
     AccessType,
+    BottommostLevelCompaction,
     Cache,
     Checkpoint,
     CompactOptions,
     IngestExternalFileOptions,
-    Options,
     Rdict,
     ReadOptions,
-    SstFileWriter,
     WriteBatch,
     WriteOptions,
 )
 
+from littlehorse.shard import encrypted_files, keyring
+from littlehorse.shard.batches import NEXT_TABLE, Batch, EncryptingBatch, TableBatch
 from littlehorse.shard.close_guard import CloseGuard
-from littlehorse.shard.durable import empty_drive_cache, sync_file
+from littlehorse.shard.data_key import DataKey
+from littlehorse.shard.durable import empty_drive_cache
+from littlehorse.shard.read_view import DecryptingCursor, ReadView, entries_of
 from littlehorse.shard.scratch import scratch_directory
 from littlehorse.shard.store_errors import StoreDamaged, raise_store_error, write_stalled
 from littlehorse.shard.store_options import COMPACTION_BYTES_MAX, TABLES_PER_MERGE, is_flush_due, store_options
@@ -58,24 +62,20 @@ AFTER_TABLES = UNUSED_KEY * 2
 # How long `remove_deleted` waits for the readers of former tables before it raises, and the interval of its checks.
 FORMER_TABLES_SECONDS = 120.0
 FORMER_TABLES_POLL_SECONDS = 0.5
-# File of a large batch before it is ingested by RocksDB.
-NEXT_TABLE = "next-table"
-# Free space that such a table must leave. With less, the log needs the space, and a batch in memory needs none at once.
+# Free space that the table of a large batch must leave. With less, the log needs the space, and a batch in memory
+# needs none at once.
 SPARE_BYTES = 128 << 20
-# Number of entries that a scan of a view reads ahead: few at first, since most searches need few.
-READ_AHEAD_MIN = 16
-READ_AHEAD_MAX = 512
 # Size of the entries after which a scan for the engine ends. Servers that start and `lh doctor` read whole stores in
 # such pieces, and some records have megabytes.
 SCAN_BYTES = 4 << 20
+# Size of the entries that one step of `encrypt_values` reads, while other writes wait.
+ENCRYPTED_PART_BYTES = 256 << 10
 # Files that rocksdict and RocksDB write even when a store is opened for reading: settings and text log.
 WRITTEN_BY_READERS = ("rocksdict-config.json", "LOG")
 # Delay after a flush that failed for lack of space. RocksDB recovers by itself once there is space, but only while it
 # has nothing to flush: its thread pauses for a second after each attempt, and more frequent attempts prevent the
 # recovery.
 WRITE_STALL_SECONDS = 3.0
-# Processor time of one read of a view from which it has probably passed many deletions; a usual one takes a tenth.
-SLOW_READ_SECONDS = 0.002
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,106 +98,11 @@ class StoreMemory:
         return max(total_bytes // 2 // (2 * max(stores, 1)), BUFFER_BYTES_MIN)
 
 
-# Raises an error of RocksDB as that of a store.
-RaiseError = Callable[[Exception], NoReturn]
-# Reads the entries of a cursor in a range of keys, ascending or descending.
-Entries = Callable[[RaiseError, Any, bytes, bytes], Iterator[tuple[bytes, bytes]]]
-
-
-class ReadView:
-    """View of the store as of one moment, so that a search sees each object once even if it changes.
-
-    It is one RocksDB cursor, which shows the store as of the cursor's creation. (rocksdict's own snapshots have no
-    effect on cursors made from them.) Scans share it in turn, each reading some entries ahead. For use by one thread.
-    Reads after `until()` (s of `time.monotonic`) raise TimeoutError.
-    """
-
-    def __init__(self, raise_error: RaiseError, cursor: Any, until: Callable[[], float]) -> None:
-        self._raise = raise_error
-        self._cursor = cursor
-        self._until = until
-        self.has_slow_read = False
-
-    def get(self, key: bytes) -> bytes | None:
-        """Returns the value of this key, or None."""
-        return next((value for _, value in self._read(key, key + b"\0", 1)), None)
-
-    def scan(self, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """Yields the entries with start <= key < end, ascending; reads them on demand."""
-        ahead = READ_AHEAD_MIN
-        while entries := self._read(start, end, ahead):
-            yield from entries
-            start = entries[-1][0] + b"\0"
-            ahead = min(ahead * 2, READ_AHEAD_MAX)
-
-    def scan_back(self, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """Yields the entries with start <= key < end, descending; reads them on demand."""
-        ahead = READ_AHEAD_MIN
-        while entries := self._read(start, end, ahead, _entries_back):
-            yield from entries
-            end = entries[-1][0]
-            ahead = min(ahead * 2, READ_AHEAD_MAX)
-
-    def _read(self, start: bytes, end: bytes, limit: int, entries: Entries | None = None) -> list[tuple[bytes, bytes]]:
-        if time.monotonic() > self._until():
-            raise TimeoutError
-        began = time.thread_time()
-        found = list(itertools.islice((entries or _entries)(self._raise, self._cursor, start, end), limit))
-        self.has_slow_read |= time.thread_time() - began > SLOW_READ_SECONDS
-        return found
-
-
-class TableBatch:
-    """A batch that is written to the disk while it is filled, with ascending keys, so that it needs hardly any memory.
-
-    Errors as for Store.
-    """
-
-    def __init__(self, store: Path, options: Options) -> None:
-        self.path = store / NEXT_TABLE
-        self._store = store
-        # After a crash during an ingestion, the file may be a hard link to a table in use, which must not be
-        # overwritten.
-        self.path.unlink(missing_ok=True)
-        self._writer = SstFileWriter(options)
-        try:
-            self._writer.open(str(self.path))
-        except Exception as error:
-            self._raise(error)
-
-    def put(self, key: bytes, value: bytes) -> None:
-        """Sets the value of a key."""
-        try:
-            self._writer[key] = value
-        except Exception as error:
-            self._raise(error)
-
-    def delete(self, key: bytes) -> None:
-        """Deletes a key."""
-        try:
-            del self._writer[key]
-        except Exception as error:
-            self._raise(error)
-
-    def finish(self) -> None:
-        """Makes the table durable."""
-        # This fsync releases the GIL; that of rocksdict would hold it.
-        try:
-            with self.path.open("rb") as file:
-                sync_file(file.fileno())
-            self._writer.finish()
-        except Exception as error:
-            self._raise(error)
-
-    def _raise(self, error: Exception) -> NoReturn:
-        self.path.unlink(missing_ok=True)
-        raise_store_error(self._store, error)
-
-
 class Store:
     """Implements `littlehorse._server.ports.Store` in the directory `path`.
 
     The directory is created unless `read_only`. Then no file in it is written, except RocksDB's text log if `in_place`.
+    If this process has a key, the values are encrypted. The keys are not, because they must keep their order.
 
     Errors: OSError whose message names the directory, for a store that is damaged, open in another
     process, or cannot be written; `errno` is ENOSPC if the disk is full, EDQUOT if the quota of its owner is used up.
@@ -223,26 +128,39 @@ class Store:
         self._buffer_bytes = memory.write_buffer_bytes
         # Background threads use the store inside this guard, and `close` waits for them.
         self._maintenance = CloseGuard()
+        self._write_lock = threading.Lock()
         self._links = _links_to(path) if read_only and not in_place else None
         if not read_only:
             path.mkdir(parents=True, exist_ok=True)
             (path / NEXT_TABLE).unlink(missing_ok=True)
-        _check_root(path)
         self._without_log = WriteOptions()
         # An attribute at run time, although the stub of the package declares a method.
         self._without_log.disable_wal = True  # type: ignore[method-assign,assignment]
         # rocksdict holds the GIL while it writes, and on a full disk RocksDB would wait for space.
         self._without_log.no_slowdown = True
+        directory = path if self._links is None else Path(self._links.name)
+        try:
+            _check_root(path)
+            self.data_key = DataKey.read(directory, path)
+        except OSError:
+            self._unlink()
+            raise
         try:
             access = AccessType.read_only() if read_only else AccessType.read_write()
             self._options = options = store_options(memory.cache, memory.write_buffer_bytes, memory.open_files)
             # Also set for the only column family: otherwise an existing store is opened with its OPTIONS file, which
             # can describe neither the shared cache nor bloom filters.
-            directory = str(path) if self._links is None else self._links.name
-            self._rocks = Rdict(directory, options, column_families={"default": options}, access_type=access)
+            self._rocks = Rdict(str(directory), options, column_families={"default": options}, access_type=access)
         except Exception as error:
             self._unlink()
             raise_store_error(path, error)
+        # The key is created only now, when RocksDB's lock proves that no other process uses the store.
+        if self.data_key is None and not read_only and keyring.current_id():
+            try:
+                self.data_key = DataKey.create(path)
+            except OSError:
+                self._rocks.close()
+                raise
 
     def get_many(self, keys: list[bytes], /) -> list[bytes | None]:
         """Returns the values of these keys, in order."""
@@ -250,6 +168,9 @@ class Store:
             return []
         try:
             values: list[bytes | None] | None = self._rocks.get(keys)  # type: ignore[arg-type]
+            if values and self.data_key is not None:
+                decrypt = self.data_key.cipher.decrypt
+                return [value and decrypt(key, value) for key, value in zip(keys, values, strict=True)]
         except Exception as error:
             self._raise(error)
         return values or []
@@ -269,26 +190,37 @@ class Store:
         """Yields the entries with start <= key < end, ascending."""
         bounds = ReadOptions()
         bounds.set_iterate_upper_bound(end)
-        return _entries(self._raise, self._rocks.iter(bounds), start, end)
+        return entries_of(self._raise, self._decrypting(self._rocks.iter(bounds)), start, end)
 
-    def new_batch(self, set_bytes: int = 0, /) -> WriteBatch | TableBatch:
+    def _decrypting(self, cursor: Any) -> Any:
+        return cursor if self.data_key is None else DecryptingCursor(cursor, self.data_key.cipher)
+
+    def new_batch(self, set_bytes: int = 0, /) -> Batch:
         """Creates an empty batch; its `put(key, value)` and `delete(key)` take bytes.
 
         A batch larger than a write buffer is written to a table at once, which requires ascending keys: RocksDB would
         have it in memory three times. BlockingIOError if RocksDB has to compact tables first.
         """
+        batch = self._new_stored_batch(set_bytes)
+        return batch if self.data_key is None else EncryptingBatch(batch, self.data_key.cipher)
+
+    def _new_stored_batch(self, set_bytes: int) -> WriteBatch | TableBatch:
         if set_bytes <= self._buffer_bytes or shutil.disk_usage(self.path).free < set_bytes + SPARE_BYTES:
             return WriteBatch(raw_mode=True)
         if self._rocks.property_int_value("rocksdb.is-write-stopped"):
             raise write_stalled(self.path)
         return TableBatch(self.path, self._options)
 
-    def write(self, batch: WriteBatch | TableBatch, /) -> None:
+    def write(self, batch: Batch, /) -> None:
         """Writes the batch atomically, without RocksDB's own log.
 
         Never blocks while it holds the GIL: BlockingIOError if RocksDB has to write to the disk first. The
         batch cannot be used again then.
         """
+        with self._write_lock:
+            self._write(batch.stored if isinstance(batch, EncryptingBatch) else batch)
+
+    def _write(self, batch: WriteBatch | TableBatch) -> None:
         try:
             if isinstance(batch, TableBatch):
                 batch.finish()
@@ -303,6 +235,34 @@ class Store:
             raise
         except Exception as error:
             self._raise(error)
+
+    def encrypt_values(self, start: bytes) -> bytes | None:
+        """Encrypts some of the values that are older than the data key; returns where to continue, or None at the end.
+
+        Their readable forms stay in the tables until `remove_deleted`. BlockingIOError as for `write`.
+        """
+        assert self.data_key is not None, "the caller has checked that"
+        cipher, batch, size = self.data_key.cipher, WriteBatch(raw_mode=True), 0
+        # The lock keeps this from undoing a write of the shard.
+        with self._maintenance.use() as is_open, self._write_lock:
+            if not is_open:
+                raise OSError(f"the store in {self.path} was closed")
+            next_key = None
+            for key, stored in entries_of(self._raise, self._rocks.iter(), start, UNUSED_KEY):
+                if size >= ENCRYPTED_PART_BYTES:
+                    next_key = key
+                    break
+                size += len(key) + len(stored)
+                if cipher.is_readable(stored):
+                    batch.put(key, cipher.encrypt(key, stored))
+            self._write(batch)
+        return next_key
+
+    def finish_encryption(self) -> None:
+        """Records that `encrypt_values` and then `remove_deleted` have ended, unless the store was closed meanwhile."""
+        with self._maintenance.use() as is_open:
+            if is_open and self.data_key is not None:
+                self.data_key.wrap(self.path, completes=True)
 
     def shrink_buffers(self, write_buffer_bytes: int) -> bool:
         """Reduces further write buffers to this size if they are much larger; returns whether it has done so."""
@@ -369,6 +329,15 @@ class Store:
             later = sorted({key for file in self._rocks.live_files() if (key := file["start_key"]) > start})
             end = later[TABLES_PER_MERGE] if len(later) > TABLES_PER_MERGE else None
             self._rocks.compact_range(start or None, end, options)
+            # A table that overlaps no other is only moved to the last level. It then still has the keys of its
+            # deletions, and the key of an index entry contains a value.
+            options.set_bottommost_level_compaction(BottommostLevelCompaction.force_optimized())
+            tables = self._rocks.live_files()
+            last_level = max((file["level"] for file in tables), default=0)
+            for file in tables:
+                is_in_part = start <= file["start_key"] and (end is None or file["start_key"] < end)
+                if is_in_part and file["level"] == last_level and file["num_deletions"]:
+                    self._rocks.compact_range(file["start_key"], file["end_key"], options)
         except Exception as error:
             self._raise(error)
         return end
@@ -481,7 +450,10 @@ class Store:
                 raise OSError(f"the store in {self.path} was closed: its replica has left this server")
             # A checkpoint flushes the write buffer, too, but holds the interpreter lock meanwhile.
             self.persist()
+            key = self.data_key and self.data_key.snapshot()
             self._link_tables(path)
+            if key is not None:
+                key.wrap(path)
 
     def _link_tables(self, path: Path) -> None:
         try:
@@ -495,7 +467,7 @@ class Store:
 
         Reads after `until` or `views_end` (s of `time.monotonic`) raise TimeoutError.
         """
-        view = ReadView(self._raise, self._rocks.iter(), lambda: min(until, self.views_end))
+        view = ReadView(self._raise, self._decrypting(self._rocks.iter()), lambda: min(until, self.views_end))
         try:
             yield view
         finally:
@@ -557,13 +529,24 @@ def repair(path: Path, memory: StoreMemory) -> None:
 
 
 def _links_to(path: Path) -> TemporaryDirectory[str]:
-    """Creates a directory of links to the files of a store, because rocksdict writes a file even when it only reads."""
+    """Creates a directory of links to the files of a store, because rocksdict writes a file even when it only reads.
+
+    The encrypted files of a backup are decrypted into it instead.
+    """
     links = scratch_directory("store", beside=path)
-    if path.is_dir():
-        for file in path.iterdir():
+    try:
+        is_backup = (path / "CURRENT").exists() and encrypted_files.is_encrypted(path / "CURRENT")
+        for file in path.iterdir() if path.is_dir() else ():
             if file.name.startswith(WRITTEN_BY_READERS):
                 continue
-            Path(links.name, file.name).symlink_to(file.absolute())
+            if is_backup:
+                with Path(links.name, file.name).open("xb") as copy:
+                    copy.writelines(encrypted_files.plain_chunks(file))
+            else:
+                Path(links.name, file.name).symlink_to(file.absolute())
+    except OSError:
+        links.cleanup()
+        raise
     return links
 
 
@@ -571,27 +554,3 @@ def _check_root(path: Path) -> None:
     """Rejects table files without the file CURRENT: RocksDB would create a new store over them."""
     if not (path / "CURRENT").exists() and any(path.glob("*.sst")):
         raise StoreDamaged.at(path, "its file CURRENT is missing")
-
-
-def _entries(raise_error: RaiseError, cursor: Any, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
-    try:
-        cursor.seek(start)
-        while cursor.valid() and (key := cursor.key()) < end:
-            yield key, cursor.value()
-            cursor.next()
-        cursor.status()
-    except Exception as error:
-        raise_error(error)
-
-
-def _entries_back(raise_error: RaiseError, cursor: Any, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
-    try:
-        cursor.seek_for_prev(end)
-        if cursor.valid() and cursor.key() == end:
-            cursor.prev()
-        while cursor.valid() and (key := cursor.key()) >= start:
-            yield key, cursor.value()
-            cursor.prev()
-        cursor.status()
-    except Exception as error:
-        raise_error(error)

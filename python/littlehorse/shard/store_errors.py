@@ -6,8 +6,8 @@ import errno
 from pathlib import Path
 from typing import NoReturn
 
-# Parts of RocksDB's error messages for files that are damaged or missing.
-DAMAGE = ("corruption", "bad table magic", "no such file", "does not exist", "while pread")
+# Parts of the error messages of RocksDB and of the cipher, for files that are damaged or missing.
+DAMAGE = ("corruption", "bad table magic", "no such file", "does not exist", "while pread", "part has changed")
 
 
 class DataDamaged(OSError):
@@ -25,6 +25,20 @@ class StoreDamaged(StoreUnavailable, DataDamaged):
     def at(cls, path: Path, detail: str) -> StoreDamaged:
         """Returns the error for the store in this directory."""
         return cls(f"the store in {path} is damaged ({detail})")
+
+
+class MissingKey(StoreUnavailable):
+    """Data are encrypted with a key that this process lacks. That is no damage."""
+
+    @classmethod
+    def of(cls, what: object, needed: str, given: list[str]) -> MissingKey:
+        """Returns the error for a folder or an address, given the ids of the keys."""
+        remedy = (
+            f"which is not among the given keys ({', '.join(given)}): add it as a further line"
+            if given
+            else "but no key was given: set LHS_ENCRYPTION_KEY_FILE or LHS_ENCRYPTION_KEY_COMMAND"
+        )
+        return cls(f"{what} is encrypted with key {needed}, {remedy}")
 
 
 def write_stalled(path: Path) -> BlockingIOError:

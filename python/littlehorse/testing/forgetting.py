@@ -10,6 +10,7 @@ from littlehorse import model
 from littlehorse._connection.admin.admin_pb2 import DeleteLimitRequest, ListLimitsRequest, ListSchedulesRequest
 from littlehorse._connection.admin.client import AdminClient, calls_on, request_class, rpc_on
 from littlehorse._connection.admin.definition_owners_pb2 import Ownership
+from littlehorse._connection.admin.legal_holds_pb2 import LiftLegalHoldRequest
 from littlehorse._connection.admin.owners import Owners
 from littlehorse._connection.admin.signed_forms_pb2 import ExportSignaturesRequest
 from littlehorse._connection.proxies import channel_options
@@ -17,6 +18,7 @@ from littlehorse._connection.reads import Call, all_results
 from littlehorse._connection.real_time import protect_deadlines
 from littlehorse._connection.rpc import AnyRpc, Rpc
 from littlehorse._connection.rpc_table import RPC
+from littlehorse._operations import holds
 from littlehorse._operations.delete import delete_with_signatures
 from littlehorse._text.run_ids import run_id_of, run_name
 from littlehorse.workflow import Workflow
@@ -31,7 +33,7 @@ _DEFINITIONS = ("WfSpec", "TaskDef", "UserTaskDef", "ExternalEventDef", "Workflo
 
 
 def forget_everything(address: str) -> None:
-    """Deletes all runs, signatures, events, schedules, definitions and limits at HOST:PORT. Raises grpc.RpcError."""
+    """Deletes all holds, runs, signatures, events, schedules, definitions and limits. Raises grpc.RpcError."""
     with grpc.insecure_channel(address, channel_options(address)) as channel:
         protect_deadlines()
         admin = AdminClient(channel)
@@ -40,6 +42,8 @@ def forget_everything(address: str) -> None:
         listed = admin.call(RPC.ListSchedules, ListSchedulesRequest(exact=True), _CALL_SECONDS).schedules
         _delete(channel, "ScheduledWfRun", [it.schedule.id for it in listed])
         call = calls_on(channel, _CALL_SECONDS)
+        for hold in holds.list_holds(call):
+            holds.lift(call, LiftLegalHoldRequest(wf_run_id=hold.wf_run_id, number=hold.number, reason="test ended"))
         signed_runs = _signed_runs(call)
         _delete(channel, "WfRun", _search(channel, "WfRun"))
         for run in signed_runs:

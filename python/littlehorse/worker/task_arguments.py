@@ -11,7 +11,7 @@ Usually each input belongs to the parameter at its position. Otherwise, these ca
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from inspect import Parameter
 from typing import TYPE_CHECKING, Any, NoReturn
 
@@ -44,6 +44,19 @@ if TYPE_CHECKING:
     from littlehorse.model.service_pb2_grpc import LittleHorseAsyncStub
 
 _log = Log("worker", former="LHTaskWorker")
+
+
+def missing_masks(task: str, parameters: Iterable[str], masked: Iterable[str], task_def: TaskDef) -> str | None:
+    """Describes the `masked` parameters or result of an external task that its TaskDef does not mask (02/E-3321)."""
+    types = dict(zip(parameters, (input.type_def for input in task_def.input_vars), strict=False))
+    types["return"] = task_def.return_type.return_type
+    readable = sorted(name for name in types.keys() & masked if not types[name].masked)
+    if not readable:
+        return None
+    return (
+        f"The external task {task} cannot mask {', '.join(readable)}, because its TaskDef does not: "
+        "add the mask in the program that executes it"
+    )
 
 
 def misplaced_parameters(declared: Sequence[str], task_def: TaskDef) -> Iterator[str]:

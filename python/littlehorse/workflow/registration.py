@@ -7,6 +7,7 @@ All take a `timeout` in seconds for each request, and raise grpc.RpcError if the
 
 from __future__ import annotations
 
+import copy
 import logging
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
@@ -36,7 +37,7 @@ from littlehorse.model.service_pb2 import (
     StructDefCompatibilityType,
 )
 from littlehorse.model.type_definition_pb2 import ReturnType, TypeDefinition
-from littlehorse.model.wf_spec_pb2 import WfSpec
+from littlehorse.model.wf_spec_pb2 import Node, WfSpec
 from littlehorse.worker.task_registration import register_task_def
 from littlehorse.workflow.checks.contract_traps import adapt_containers, traps
 from littlehorse.workflow.checks.unmasked_copies import GetDefinition, unmasked_copies
@@ -55,13 +56,16 @@ _VERSIONS_MAX = 10
 _NEW_FOR = timedelta(days=1)
 """Period in which a repeated registration reports the same again. Afterwards, the version counts as intended."""
 
+_FILLED_IN = {"run_child_wf": "major_version", "task": "timeout_seconds", "user_task": "user_task_def_version"}
+"""The field that the server completes in a node of each kind."""
+
 
 def create_workflow_spec(workflow: Workflow, config: LHConfig, timeout: int | None = None) -> None:
     """Registers the events that the workflow defines, then the workflow itself (PY-50).
 
     Logs a warning if an earlier version is in force again, a newer release stays in force, or the contract changes a
-    value (PY-54). Raises ValueError if the workflow function does not build the same steps each time, or if a new step
-    shows a masked value or drops the digits of a number.
+    value (PY-54). Raises ValueError if the workflow function does not build the same steps each time, or if a changed
+    workflow shows a masked value or drops the digits of a number.
     """
     register_workflow(workflow, config, timeout, lambda request: config.stub().PutWfSpec(request, timeout=timeout))
 
@@ -146,21 +150,32 @@ def _raise_unless_hidden(error: Any) -> None:
 def _refuse_losses(stub: LittleHorseStub, request: PutWfSpecRequest, timeout: int | None) -> None:
     """Raises ValueError for a step that shows a masked value or drops the digits of a number (01/MSK-3, PY-54).
 
-    A mistake that the latest version has too is only logged later, so that the workers of that code can still start.
+    If the latest version has these very steps, a refusal would stop no run, but only the workers of that code. Their
+    mistakes are logged later.
     """
     get = _definitions(stub, timeout, lambda error: _log.debug("A definition is unknown: %s", error.details()))
 
     def losses(wf_spec: WfSpec) -> list[str]:
         advice = "Leave it out, or pass it through a task whose result is not masked"
-        shown = [f"{_shown_text(*copy)}. {advice}" for copy in unmasked_copies(wf_spec, get)]
+        shown = [f"{_shown_text(*found)}. {advice}" for found in unmasked_copies(wf_spec, get)]
         return shown + [trap.text for trap in traps(wf_spec, get) if trap.loses_digits]
 
     id, entrypoint = WfSpecId(name=request.name), request.entrypoint_thread_name
     found = losses(WfSpec(id=id, thread_specs=request.thread_specs, entrypoint_thread_name=entrypoint))
     latest = get(RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=request.name)) if found else None
-    known = [] if latest is None else losses(latest)
-    if added := [text for text in found if text not in known]:
-        raise ValueError("\n".join(f"Workflow {request.name}: {text}" for text in added))
+    is_deployed = latest is not None and _steps_of(latest) == _steps_of(request) and losses(latest) == found
+    if found and not is_deployed:
+        raise ValueError("\n".join(f"Workflow {request.name}: {text}" for text in found))
+
+
+def _steps_of(wf_spec: WfSpec | PutWfSpecRequest) -> dict[tuple[str, str], Node]:
+    """Returns copies of the nodes by thread and name, without the fields that the server fills in."""
+    threads = wf_spec.thread_specs.items()
+    steps = {(thread, name): copy.copy(node) for thread, spec in threads for name, node in spec.nodes.items()}
+    for node in steps.values():
+        if (kind := node.WhichOneof("node")) in _FILLED_IN:
+            getattr(node, kind).ClearField(_FILLED_IN[kind])
+    return steps
 
 
 def _shown_text(origin: str, place: str) -> str:

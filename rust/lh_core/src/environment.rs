@@ -11,8 +11,11 @@ use std::{
 };
 
 pub use crate::logging::warn;
-use crate::ports::{
-    BackgroundJob, Clock, Disk, DiskFile, Entropy, Environment, JobHandle, JobSpawner, NextRun, TimerPrecision,
+use crate::{
+    encryption::Keyring,
+    ports::{
+        BackgroundJob, Clock, Disk, DiskFile, Entropy, Environment, JobHandle, JobSpawner, NextRun, TimerPrecision,
+    },
 };
 
 /// Bytes written between two syncs while a file is filled with zeros: the log's own syncs wait for one such chunk at
@@ -144,6 +147,10 @@ fn fill(mut file: File, length: u64) -> io::Result<()> {
 }
 
 impl Disk for DirectoryDisk {
+    fn keyring(&self) -> Keyring {
+        Keyring::of_process().clone()
+    }
+
     fn list(&self) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for entry in std::fs::read_dir(&self.path)? {

@@ -7,6 +7,7 @@
 //!   ports/         interfaces between these folders   environment.rs    the operating system behind them
 //!   logging.rs     lines in the server's log          movable_clock.rs  a clock that tests move
 //!   traces/        samples runs, and queues their spans for the export
+//!   encryption/    the keys of this process, and the encryption of what it writes to files
 //!   engine/        assembles one server; the crate lh_python exposes it to Python
 //!   worker_client/ the connections of Python workers and clients: needs no server in its process
 //! ```
@@ -14,6 +15,7 @@
 
 pub mod allocator;
 pub mod effects;
+pub mod encryption;
 pub mod engine;
 pub mod environment;
 pub mod frontend;

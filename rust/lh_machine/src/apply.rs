@@ -4,8 +4,8 @@
 //! that the same state, stamp and command always give the same effects.
 
 use crate::{
-    Command, Effects, MachineVersion, Rejection, Reply, Stamp, State, change_feed, command, outbox,
-    read::response_size::fit_wf_run, value,
+    Command, Effects, MachineVersion, Rejection, Reply, Stamp, State, change_feed, command, internal::command::Kind,
+    outbox, read::response_size::fit_wf_run, value, version::COUNTED_CHANGES,
 };
 
 /// Applies one command of a batch. A rejected command leaves the state unchanged and sets only `reply`.
@@ -17,6 +17,10 @@ pub fn apply(state: &mut State, stamp: &Stamp, command: &Command) -> Effects {
     value::select_limit(MachineVersion::from_stamp(stamp));
     value::type_notes::select_version(MachineVersion::from_stamp(stamp));
     let outcome = execute(state, stamp, command, &mut effects);
+    let is_heartbeat = matches!(command.kind, Some(Kind::RegisterTaskWorker(_) | Kind::ReportQuotaUsage(_)));
+    if outcome.is_ok() && !is_heartbeat && MachineVersion::from_stamp(stamp).is_at_least(COUNTED_CHANGES) {
+        state.applied.changes += 1;
+    }
     outbox::send_pending(state, &mut effects);
     effects.ended_runs = std::mem::take(&mut state.ended_runs);
     if !state.ended_spans.is_empty() {

@@ -14,6 +14,7 @@
 use std::{borrow::Cow, collections::BTreeMap};
 
 use prost::Message;
+use ring::hmac;
 
 use crate::{
     MachineVersion, admin, claims, internal,
@@ -29,7 +30,7 @@ use crate::{
         waits::events::names,
     },
     signatures,
-    state::CorruptRecord,
+    state::{CorruptRecord, Definitions},
     value as values,
     version::{INDEXED_TIMES, VALUE_INDEX_BY_START},
 };
@@ -146,6 +147,7 @@ pub fn of_run(run: &Run) -> BTreeMap<Vec<u8>, Vec<u8>> {
         TreeRecord::Run | TreeRecord::EarlyEvents => return entries,
         TreeRecord::CorrelationKey(correlation) => {
             entries.extend(correlation.event.iter().flat_map(|event| of_correlated(run, event)));
+            entries.extend(of_taken_events(run, &id.id).filter(|_| !correlation.taken.is_empty()));
             return entries;
         }
         TreeRecord::Schedule(schedule) => {
@@ -153,7 +155,8 @@ pub fn of_run(run: &Run) -> BTreeMap<Vec<u8>, Vec<u8>> {
             return entries;
         }
         TreeRecord::KeptSignature(kept) => return signatures::index::of_kept(run, kept).into_iter().collect(),
-        TreeRecord::SignatureLedger(_) => return entries,
+        TreeRecord::LegalHolds(holds) => return crate::legal_holds::index_entries(run, holds).into_iter().collect(),
+        TreeRecord::SignatureLedger(_) | TreeRecord::HeldItem(_) => return entries,
     }
     let start_ms = run.wf_run.start_time.as_ref().map(milliseconds).unwrap_or_default();
     let spec_id = run.wf_run.wf_spec_id.clone().unwrap_or_default();
@@ -162,11 +165,21 @@ pub fn of_run(run: &Run) -> BTreeMap<Vec<u8>, Vec<u8>> {
     let components = [spec_id.name.as_str(), status.as_str()];
     entries.insert(key::index(&run.tenant, IndexKind::WfRun, &components, start_ms, &id_text), value.clone());
     for term in run.history.title.iter().flat_map(title::terms) {
+        // A title has the first inputs by default, which nobody has chosen to leave readable.
+        let term = if run.history.index_key.is_empty() { term } else { digest_text(&run.history.index_key, &term) };
         entries.insert(key::index(&run.tenant, IndexKind::Title, &[&term], start_ms, &id_text), value.clone());
     }
     if let Some(parent) = &id.parent_wf_run_id {
         let parent = key::path(parent).join("_");
         entries.insert(key::index(&run.tenant, IndexKind::Child, &[&parent], start_ms, &id_text), value);
+    } else if let Some(starter) = run.history.starter.as_ref().filter(|starter| starter.is_person) {
+        let has_ended =
+            matches!(run.wf_run.status(), pb::LhStatus::Completed | pb::LhStatus::Error | pb::LhStatus::Exception);
+        let (state, time_ms) = match &run.wf_run.end_time {
+            Some(end) if has_ended => ("ended", milliseconds(end)),
+            _ => ("open", start_ms),
+        };
+        entries.insert(key::index(&run.tenant, IndexKind::Case, &[&starter.name, state], time_ms, &id_text), value);
     }
     for record in run.nodes.values() {
         add_node(run, &id_text, record, &mut |key, value| drop(entries.insert(key, value)));
@@ -181,6 +194,14 @@ pub fn of_run(run: &Run) -> BTreeMap<Vec<u8>, Vec<u8>> {
         of_variable(run, variable, &mut entries);
     }
     entries
+}
+
+/// Returns the entry by which the deletion of a definition finds a key that remembers removed events (05/E-8151).
+fn of_taken_events(record: &Run, root: &str) -> Option<(Vec<u8>, Vec<u8>)> {
+    let (name, correlation_key) = root.split_once('/')?;
+    let external_event_def_id = Some(pb::ExternalEventDefId { name: name.to_owned() });
+    let id = pb::CorrelatedEventId { key: correlation_key.to_owned(), external_event_def_id };
+    Some((key::index(&record.tenant, IndexKind::TakenEvents, &[name], 0, correlation_key), entry(&id, 0, None)))
 }
 
 /// Returns the entries of the failed handlers of a run. Each has its whole `FailedHandler` in place of an id.
@@ -222,7 +243,9 @@ fn add_node(run: &Run, id_text: &str, record: &internal::NodeRecord, add: &mut i
     }
     let tasks = task_run_ref::all(record).filter_map(|task_run| of_task(run, id_text, task_run));
     tasks.for_each(|(key, value)| add(key, value));
-    let user_tasks = record.user_task_run.iter().flat_map(|task| of_user_task(run, task));
+    let signature = record.signing.as_deref().and_then(|signing| signing.signature.as_ref());
+    let deputy = signature.filter(|it| it.absent_account.is_some()).map(|it| it.actor.as_str());
+    let user_tasks = record.user_task_run.iter().flat_map(|task| of_user_task(run, task, deputy));
     user_tasks.for_each(|(key, value)| add(key, value));
     if record.signing.is_some() {
         signatures::index::of_form(run, record).into_iter().for_each(|(key, value)| add(key, value));
@@ -230,8 +253,8 @@ fn add_node(run: &Run, id_text: &str, record: &internal::NodeRecord, add: &mut i
 }
 
 /// Returns one entry for each attribute by which UserTaskRuns can be searched, always combined with the status. Further
-/// conditions of a search are checked on the records (06/U-47).
-fn of_user_task(run: &Run, task: &pb::UserTaskRun) -> Vec<(Vec<u8>, Vec<u8>)> {
+/// conditions of a search are checked on the records (06/U-47). `deputy` has signed the task for its user.
+fn of_user_task(run: &Run, task: &pb::UserTaskRun, deputy: Option<&str>) -> Vec<(Vec<u8>, Vec<u8>)> {
     let (Some(id), Some(definition)) = (&task.id, &task.user_task_def_id) else { return Vec::new() };
     let scheduled_ms = task.scheduled_time.as_ref().map(milliseconds).unwrap_or_default();
     let status = task.status.to_string();
@@ -239,7 +262,7 @@ fn of_user_task(run: &Run, task: &pb::UserTaskRun) -> Vec<(Vec<u8>, Vec<u8>)> {
     let value = entry(id, scheduled_ms, None);
     let user = task.user_id.as_ref().map(|user| ("user", user.as_str()));
     let group = task.user_group.as_ref().map(|group| ("group", group.as_str()));
-    [Some(("all", "")), Some(("def", definition.name.as_str())), user, group]
+    [Some(("all", "")), Some(("def", definition.name.as_str())), user, group, deputy.map(|name| ("deputy", name))]
         .into_iter()
         .flatten()
         .map(|(word, name)| {
@@ -344,10 +367,34 @@ pub(crate) fn entry(id: &impl Message, time_ms: i64, spec: Option<&pb::WfSpecId>
 /// Chooses the index for the values of thread 0, whenever that thread gets a WfSpec (07/E-5201).
 ///
 /// The run stores the choice, because the entries to delete are derived from its record.
-pub(crate) fn choose_value_index(run: &mut Run, version: MachineVersion) {
+pub(crate) fn choose_value_index(run: &mut Run, version: MachineVersion, definitions: &Definitions) {
+    take_index_key(run, definitions);
     run.history.indexes_values_by_start =
         version.is_at_least(VALUE_INDEX_BY_START) && !run.spec.indexed_variables.is_empty();
     run.history.indexes_times = version.is_at_least(INDEXED_TIMES) && run.history.indexes_values_by_start;
+}
+
+/// Gives a run the key for the digests in its entries, if there is one and the run lacks it (10/E-9310).
+pub(crate) fn take_index_key(run: &mut Run, definitions: &Definitions) {
+    if definitions.index_key().is_empty() || !run.history.index_key.is_empty() {
+        return;
+    }
+    let ids = run.variables.values().filter(|variable| has_masks(variable)).filter_map(|variable| variable.id.as_ref());
+    let indexed = ids.filter(|id| run.spec_of(id.thread_run_number).indexed_variables.contains_key(&id.name));
+    let archived = indexed.map(|id| id.thread_run_number).filter(|number| run.archived_threads.contains_key(number));
+    run.history.threads_before_index_key = archived.collect();
+    run.history.index_key = definitions.index_key().to_vec();
+}
+
+/// Returns whether a variable or any field of it is masked.
+fn has_masks(variable: &pb::Variable) -> bool {
+    variable.masked || variable.value.as_ref().is_some_and(values::mask::has_masked_fields)
+}
+
+/// Returns what the index has in place of a masked value or a title. `search/masked_index.py` computes the same.
+fn digest_text(index_key: &[u8], text: &str) -> String {
+    let digest = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, index_key), text.as_bytes());
+    format!("digest:{:032x}", digest.as_ref().first_chunk().copied().map_or(0, u128::from_be_bytes))
 }
 
 /// Adds the entries of a searchable variable or of its declared JSON paths (07/V-5).
@@ -364,7 +411,11 @@ fn of_variable(run: &Run, variable: &pb::Variable, entries: &mut BTreeMap<Vec<u8
     };
     let time_ms = time.as_ref().map(milliseconds).unwrap_or_default();
     let stored = entry(id, time_ms, Some(&spec_id));
+    let is_digested = !run.history.index_key.is_empty()
+        && has_masks(variable)
+        && !run.history.threads_before_index_key.contains(&id.thread_run_number);
     let mut add = |name: &str, text: String| {
+        let text = if is_digested { digest_text(&run.history.index_key, &text) } else { text };
         let components = [spec_id.name.as_str(), name, text.as_str()];
         entries.insert(key::index(&run.tenant, kind, &components, time_ms, &id_text), stored.clone());
     };

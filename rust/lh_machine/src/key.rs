@@ -547,6 +547,8 @@ pub enum IndexKind {
     WorkflowEvent = 21,
     /// CorrelatedEvents: event def name, `true` or `false` for whether it has ExternalEvents; time = created.
     CorrelatedEvent = 50,
+    /// Correlation keys that remember removed events: event def name; time = 0.
+    TakenEvents = 51,
     /// UserTaskRuns, with one entry for each of `all`, `def`, `user` and `group` that applies: that word, the name
     /// (empty for `all`), status number as text; time = scheduled.
     UserTaskRun = 30,
@@ -560,6 +562,10 @@ pub enum IndexKind {
     RunValue = 72,
     /// Signatures: `form` or `kept` for where it is stored, and an empty text or the root id; time = signed.
     Signature = 80,
+    /// Legal holds in force, without components; time = placed.
+    LegalHold = 81,
+    /// WfRuns without a parent that a person has started: the name, and `open` (time = start) or `ended` (time = end).
+    Case = 90,
 }
 
 /// Returns the prefix of the index entries with these text components.
@@ -583,10 +589,10 @@ fn index_before(tenant: &str, kind: IndexKind, components: &[&str], rest: usize)
 impl IndexKind {
     /// All kinds.
     #[rustfmt::skip]
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 17] = [
         Self::WfRun, Self::TaskRun, Self::Variable, Self::Child, Self::ExternalEventNode, Self::ExternalEvent,
         Self::WorkflowEvent, Self::CorrelatedEvent, Self::UserTaskRun, Self::ScheduledWfRun, Self::Title,
-        Self::FailedHandler, Self::RunValue, Self::Signature,
+        Self::FailedHandler, Self::RunValue, Self::Signature, Self::LegalHold, Self::TakenEvents, Self::Case,
     ];
 
     /// Returns the number of text components before the time in its keys.
@@ -594,7 +600,9 @@ impl IndexKind {
         match self {
             Self::Child | Self::WorkflowEvent | Self::ScheduledWfRun | Self::Title | Self::FailedHandler => 1,
             Self::WfRun | Self::TaskRun | Self::ExternalEventNode | Self::ExternalEvent | Self::CorrelatedEvent => 2,
-            Self::Signature => 2,
+            Self::Signature | Self::Case => 2,
+            Self::TakenEvents => 1,
+            Self::LegalHold => 0,
             Self::Variable | Self::RunValue | Self::UserTaskRun => 3,
         }
     }

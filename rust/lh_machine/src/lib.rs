@@ -27,6 +27,7 @@ pub mod incompatible_tasks;
 pub mod index;
 pub mod invariants;
 pub mod key;
+mod legal_holds;
 pub mod limits;
 pub mod missing_records;
 pub mod mutants;

@@ -80,7 +80,7 @@ impl<'a> Salvage<'a> {
         let key::IndexKey { kind, id_text: id, .. } = key::parse_index(key)?;
         let run = id.split('/').next().unwrap_or_default();
         Some(match kind {
-            IndexKind::WfRun | IndexKind::Child | IndexKind::Title => format!("WfRun {id}"),
+            IndexKind::WfRun | IndexKind::Child | IndexKind::Title | IndexKind::Case => format!("WfRun {id}"),
             IndexKind::ScheduledWfRun => format!("schedule {id}"),
             IndexKind::CorrelatedEvent => format!("correlated event {id}"),
             _ => format!("{PARTS}{run}"),

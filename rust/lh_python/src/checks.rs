@@ -102,3 +102,15 @@ pub fn grant(py: Python<'_>, principal: &[u8], tenant: &str, rpc: &str, request:
     let result = names.and_then(|names| names.map_or(Ok(()), |names| names.check(&request.to_vec().into())));
     result.map_err(|status| errors::rpc_error(py, status.code() as i32, status.message()))
 }
+
+/// Returns the serialized CallerProfile that the person of each serialized SignIn has in a tenant.
+pub fn profiles<'py>(
+    py: Python<'py>,
+    snapshot: &MetaSnapshot,
+    tenant: &str,
+    sign_ins: &[Vec<u8>],
+) -> PyResult<Vec<Bound<'py, PyBytes>>> {
+    let sign_ins = sign_ins.iter().map(|sign_in| decode(py, "RecordSignIn", sign_in)).collect::<PyResult<Vec<_>>>()?;
+    let profiles = py.detach(|| lh_core::frontend::caller::people::profiles(snapshot, tenant, sign_ins));
+    Ok(profiles.iter().map(|profile| PyBytes::new(py, &profile.encode_to_vec())).collect())
+}

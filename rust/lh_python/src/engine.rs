@@ -120,6 +120,7 @@ impl EngineConfig {
             .map(|introspect| Arc::new(PythonIdentityProvider::new(introspect)) as Arc<dyn IdentityProvider>);
         let cold_threads = settings.cold_threads as usize;
         let settings = EngineSettings {
+            is_erasing: Arc::default(),
             data_dir: settings.data_dir.into(),
             store_directories: settings.store_dirs.into_iter().map(PathBuf::from).collect(),
             listeners: settings.listeners.into_iter().map(listener).collect::<PyResult<Vec<_>>>()?,
@@ -238,6 +239,11 @@ impl Engine {
         py.detach(|| self.engine.start()).map_err(errors::start_error)
     }
 
+    #[pyo3(signature = (is_erasing, /))]
+    fn set_erasing(&self, is_erasing: bool) {
+        self.engine.set_erasing(is_erasing);
+    }
+
     fn stop_dispatching(&self, py: Python<'_>) {
         py.detach(|| self.engine.stop_dispatching());
     }
@@ -321,6 +327,16 @@ impl Engine {
     #[pyo3(signature = (/))]
     fn wall_ms(&self, py: Python<'_>) -> PyResult<i64> {
         self.request(py, engine::Engine::wall_ms)
+    }
+
+    #[pyo3(signature = (tenant, sign_ins, /))]
+    fn profiles<'py>(
+        &self,
+        py: Python<'py>,
+        tenant: &str,
+        sign_ins: Vec<Vec<u8>>,
+    ) -> PyResult<Vec<Bound<'py, PyBytes>>> {
+        checks::profiles(py, &self.request(py, engine::Engine::metadata)?, tenant, &sign_ins)
     }
 
     #[pyo3(signature = (principal, tenant, rpc, request, /))]

@@ -57,6 +57,7 @@ struct OwnerFields {
     has_omitted_groups: bool,
     issuer: String,
     subject: String,
+    email: String,
 }
 
 fn owner(py: Python<'_>, introspect: &Py<PyAny>, token: &str) -> Result<TokenOwner, Status> {
@@ -70,8 +71,10 @@ fn owner(py: Python<'_>, introspect: &Py<PyAny>, token: &str) -> Result<TokenOwn
             has_omitted_groups,
             issuer,
             subject,
+            email,
         }) => {
-            let claims = Some(Arc::new(TokenClaims { display_name, groups, has_omitted_groups, issuer, subject }));
+            let claims =
+                Some(Arc::new(TokenClaims { display_name, groups, has_omitted_groups, issuer, subject, email }));
             Ok(TokenOwner { identity: AuthenticatedIdentity { name: name.into(), claims }, expires_at_s })
         }
         Err(error) => Err(errors::status_of(py, &error).unwrap_or_else(|| {

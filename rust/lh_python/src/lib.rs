@@ -7,13 +7,14 @@
 //! worker's connection · `identity_provider` = finds the owners of tokens ·
 //! `certificates` = properties of certificate files · `tracer` = the spans that Python exports ·
 //! `heap` = the objects of a Python workflow's run · `schemas` = the checks of values, for the worlds of tests ·
-//! `named_tuples` = results with more than two values
+//! `named_tuples` = results with more than two values · `encryption` = keys and ciphers
 #![allow(unsafe_code, reason = "the macros of pyo3 expand to unsafe code; only `heap/` has its own")]
 
 mod certificates;
 mod checks;
 mod cold_threads;
 mod doctor;
+mod encryption;
 mod engine;
 mod errors;
 mod groups;
@@ -35,6 +36,7 @@ mod _core {
     use crate::{
         certificates::certificate_valid_until,
         doctor::examine,
+        encryption::{ValueCipher, decrypt, encrypt, encryption_key_id, keyed_digest, set_encryption_keys},
         engine::{Engine, EngineConfig, available_processors, resident_bytes},
         groups::machine_version,
         heap::{

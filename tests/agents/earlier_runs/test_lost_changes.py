@@ -32,6 +32,8 @@ from littlehorse.model import GetLatestWfSpecRequest
 from littlehorse.testing import World
 from tests.agents.earlier_runs.replays import Change, replay
 from tests.agents.provider import Provider
+from tests.agents.resources import close_resources as close_resources
+from tests.agents.resources import closed_later
 from tests.agents.runs import (
     PATIENT,
     Crashes,
@@ -43,8 +45,6 @@ from tests.agents.runs import (
     started,
     with_both_rules,
 )
-
-pytestmark = pytest.mark.filterwarnings("ignore::ResourceWarning", "ignore::pytest.PytestUnraisableExceptionWarning")
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -98,7 +98,7 @@ def chain_store() -> Any:
 
 def database(path: object = ":memory:") -> sqlite3.Connection:
     """Returns a connection to a database with a table."""
-    connection = sqlite3.connect(str(path), check_same_thread=False, isolation_level=None)
+    connection = closed_later(sqlite3.connect(str(path), check_same_thread=False, isolation_level=None))
     connection.execute("create table if not exists cart (item)")
     return connection
 
@@ -129,9 +129,12 @@ WARNED: dict[str, tuple[Callable[[], object], Change]] = {
     "iterator of a dict": (lambda: iter({"a": 1, "b": 2}), next),
     "iterator in a list": (lambda: [iter([1, 2])], lambda it: next(it[0])),
     "reader": (lambda: csv.reader(io.StringIO("a\nb\n")), next),
-    "read file": (lambda: Path(__file__).open(), next),  # noqa: SIM115
-    "temporary file": (tempfile.TemporaryFile, lambda it: (it.write(b"tea"), it.seek(0))),
-    "spooled file": (partial(tempfile.SpooledTemporaryFile, mode="w+"), lambda it: (it.write("tea"), it.seek(0))),
+    "read file": (lambda: closed_later(Path(__file__).open()), next),  # noqa: SIM115
+    "temporary file": (lambda: closed_later(tempfile.TemporaryFile()), lambda it: (it.write(b"tea"), it.seek(0))),  # noqa: SIM115
+    "spooled file": (
+        lambda: closed_later(tempfile.SpooledTemporaryFile(mode="w+")),  # noqa: SIM115
+        lambda it: (it.write("tea"), it.seek(0)),
+    ),
     "database": (database, insert),
     "queue": (queue.Queue, lambda it: it.put("tea")),
     "simple queue": (queue.SimpleQueue, lambda it: it.put("tea")),
@@ -139,7 +142,10 @@ WARNED: dict[str, tuple[Callable[[], object], Change]] = {
     "plain object": (list, lambda it: it.append(Sample())),
     "closable object": (list, lambda it: it.append(Report())),
     "object with a lock": (dict, lambda it: it.update(cart=Holder(items=["tea"], lock=threading.Lock()))),
-    "object with a file": (dict, lambda it: it.update(cart=Holder(items=[], file=tempfile.TemporaryFile()))),  # noqa: SIM115
+    "object with a file": (
+        dict,
+        lambda it: it.update(cart=Holder(items=[], file=closed_later(tempfile.TemporaryFile()))),  # noqa: SIM115
+    ),
     "data beside a client": (lambda: [Holder(items=[], api=Api())], lambda it: it[0].items.append("tea")),
 }
 
@@ -200,7 +206,7 @@ def test_a_service_causes_no_warning(is_built: bool, tmp_path: Path) -> None:
     """11/E-6618: also if a step opens it."""
 
     def build() -> dict[str, object]:
-        log = (tmp_path / "log").open("a")
+        log = closed_later((tmp_path / "log").open("a"))
         return {"database": database(tmp_path / "shop.db"), "log": log, "session": None, "calls": 0}
 
     def use(deps: Any) -> None:

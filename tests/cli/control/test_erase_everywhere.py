@@ -16,6 +16,7 @@ import pytest
 from littlehorse import create_struct_def, model
 from littlehorse._cli.main import main
 from littlehorse._connection.admin import admin_pb2 as admin
+from littlehorse._server.backup.restore.single import restore
 from littlehorse._text.run_ids import run_name
 from littlehorse.lh_struct import lh_struct_def
 from littlehorse.model import ERROR, VariableValue, WfRun, WfRunId
@@ -204,8 +205,12 @@ def erase(audited: ServerProcess, monkeypatch: pytest.MonkeyPatch, capsys: pytes
     return erase
 
 
-def test_nothing_is_left(audited: ServerProcess, erase: Erase, tmp_path: Path) -> None:
-    """07/T-11: the runs of others stay, and those that mention the value are named until they are deleted, too."""
+def test_nothing_is_left(
+    audited: ServerProcess, erase: Erase, tmp_path: Path, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    """07/T-11, 10/E-9300: the runs of others stay, and those that mention the value are named until they are deleted,
+    too. An earlier backup brings nothing back."""
+    backup = tmp_path_factory.mktemp("backups") / "before"
     loop = EventLoopThread()
     with Client(audited.address, loop, "erase") as client, grpc.insecure_channel(audited.address) as channel:
         call = caller_on(channel)
@@ -234,6 +239,7 @@ def test_nothing_is_left(audited: ServerProcess, erase: Erase, tmp_path: Path) -
         }
         assert len(listed["records"]) == 5, "two repairs, a view, an acknowledgement and a channel"
         assert set(erase("--dry-run", "--run", quoting)["wf_runs"]) == {*listed["wf_runs"], quoting}
+        call("Backup", admin.BackupRequest(directory=str(backup)))
         erased = erase("--mentions")
         assert (set(erased["wf_runs"]), erased["mentions"]) == ({*listed["wf_runs"], referred, quoting}, [])
         eventually(lambda: not rpcs_with(ANN, readable_data(call, NOT_STARTED)), "no RPC returns the value")
@@ -241,4 +247,18 @@ def test_nothing_is_left(audited: ServerProcess, erase: Erase, tmp_path: Path) -
     eventually(
         lambda: "erased data has been removed from the files" in audited.log(), "the server has compacted its files"
     )
+    assert files_with_marker(tmp_path) == set()
+    assert {path.name for path in backup.parent.iterdir()} == {"before", "lh-erasures"}
+    assert files_with_marker(backup)
+    assert not files_with_marker(backup.parent / "lh-erasures")
+    restore(backup, tmp_path / "restored")
+    restored = ServerProcess(tmp_path / "restored")
+    try:
+        with grpc.insecure_channel(restored.start()) as channel:
+            call = caller_on(channel)
+            assert rpcs_with(ANN, readable_data(call, NOT_STARTED)) == set()
+            assert call("GetWfRun", unrelated).status == model.COMPLETED
+        eventually(lambda: "erased data has been removed" in restored.log(), "it has compacted its files")
+    finally:
+        restored.kill()
     assert files_with_marker(tmp_path) == set()

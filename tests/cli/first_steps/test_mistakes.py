@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from littlehorse._cli.command_table import build_parser
 from littlehorse._cli.display.value_pairs import value_pair
 from littlehorse._web.dashboard.json_view import to_json_value
 from littlehorse.model import Array, VariableValue
@@ -61,7 +62,8 @@ print("importing")
 os.write(1, b"library")
 subprocess.run(["echo", "child"])
 """
-CLAIM = "runs start claim --var amount=1.50 --var items=[]"
+WITHOUT_ITEMS = "runs start claim --var amount=1.50"
+CLAIM = f"{WITHOUT_ITEMS} --var items=[]"
 
 
 @pytest.fixture
@@ -105,11 +107,12 @@ def test_inputs_are_checked_against_their_annotations(office: Lh) -> None:
         """items='[{"what": "tea", "day": "today"}]'""": "items.0.day: it must be a date",
         "speed=quick": 'it must be one of "slow", "fast"',
     }.items():
-        result = office(f"{CLAIM} --var {flag}")
+        valid = (f"--var {it}" for it in ("amount=1.50", "items=[]") if it.split("=")[0] != flag.split("=")[0])
+        result = office(f"runs start claim {' '.join(valid)} --var {flag}")
         assert (result.exit_code, reason in result.err) == (1, True), result.err
     assert office("runs list").out == "(none)\n"
     items = [{"what": "tea", "day": "2026-12-01", "seen": seen} for seen in ("2026-12-01T09:00:00", None)]
-    assert office(f"{CLAIM} --var items='{json.dumps(items)}' --var speed=fast").exit_code == 0
+    assert office(f"{WITHOUT_ITEMS} --var items='{json.dumps(items)}' --var speed=fast").exit_code == 0
     assert office("""runs start payout --var account='{"value": 5}'""").exit_code == 0
     assert office("run claim --var amount=abc --var items=[]").exit_code == 1
 
@@ -134,22 +137,31 @@ def test_messages_name_the_mistake(office: Lh, monkeypatch: pytest.MonkeyPatch) 
         assert (result.exit_code, message in result.err) == (1, True), result.err
 
 
-def test_a_value_that_is_dropped_gets_a_warning(office: Lh) -> None:
-    """The last one is used."""
+def test_a_second_value_is_refused(office: Lh) -> None:
+    """Neither of them may be dropped. `--var` still overrides a value of `--input`."""
     for name in "ab":
         Path(f"{name}.json").write_text(json.dumps({"note": name}))
     for flags, what in {"--input a.json --input b.json": "--input", "--var note=a --var note=b": "--var note"}.items():
         result = office(f"{CLAIM} {flags} -o json")
-        assert result.err == f"lh: warning: {what} is given more than once; only the last value is used.\n"
-        assert office(f"variables get {json.loads(result.out)['id']['id']} note").out.split().count("b") == 1
+        assert (result.exit_code, result.out) == (2, "")
+        assert f"{what} is given more than once, with different values" in result.err
+    assert office(f"{CLAIM} --var note=a --var note=a").exit_code == 0
     assert office(f"{CLAIM} --input a.json --var note=b").err == ""
+
+
+def test_only_a_setting_can_be_overridden(lh: Lh, capsys: pytest.CaptureFixture[str]) -> None:
+    """A command must not act on other runs than its filters name."""
+    result = lh("repairs cancel claim --status failed --status running")
+    assert (result.exit_code, "--status is given more than once, with different values" in result.err) == (2, True)
+    assert build_parser("work shop").parse_args(["work", "shop", "--health", "a:1", "--health", "b:2"]).health
+    assert "only the last value is used" in capsys.readouterr().err
 
 
 def test_a_comparison_shows_where_values_differ(office: Lh) -> None:
     """Even at the end of a long list. Text is in quotes."""
     for id, last, flags in (("a", "tea", ""), ("b", "cake", "--var note=null")):
         items = [{"what": what, "day": "2026-12-01"} for what in [*["taxi"] * 9, last]]
-        assert office(f"{CLAIM} --id {id} --var items='{json.dumps(items)}' {flags}").exit_code == 0
+        assert office(f"{WITHOUT_ITEMS} --id {id} --var items='{json.dumps(items)}' {flags}").exit_code == 0
     output = office("runs diff a b").out
     assert 'note is null in a, and "null" in b.' in output
     assert '{"what": "tea", "day": "2026-12-01", "seen": null}] in a' in output

@@ -7,7 +7,7 @@ import pytest
 from littlehorse.client import Client
 from littlehorse.durable import external_task, task, workflow
 from littlehorse.testing import Server
-from tests.conformance.test_losses import acknowledge_all
+from tests.conformance.shop import acknowledge_all
 
 broken: set[str] = set()
 

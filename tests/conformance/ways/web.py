@@ -110,7 +110,8 @@ class Http(Interface):
         return fields_in_json(self._call("GET /runs/{run}", run=_name(run))["result"])
 
     def search(self, path: str, value: object) -> set[str]:
-        page = self._call("GET /workflows/{workflow}/runs", query={f"var.{path}": text_of(value)})
+        parameter = f"var.{path}:is" if value is None else f"var.{path}"
+        page = self._call("GET /workflows/{workflow}/runs", query={parameter: text_of(value)})
         return {row["run"] for row in page["runs"]}
 
 

@@ -28,7 +28,7 @@ from littlehorse.model import (
     SearchWfRunRequest,
 )
 from littlehorse.workflow import WorkflowThread
-from tests.server.security.test_every_rpc import WATCH_RPCS
+from tests.server.security.test_every_rpc import PERSONAL_RPCS, WATCH_RPCS
 from tests.support.admin_json import as_json
 from tests.support.driver import Client, EventLoopThread, ServerProcess
 
@@ -347,7 +347,8 @@ def scene(tmp_path: Path) -> Iterator[Scene]:
 def test_responses_keep_their_json_form(scene: Scene) -> None:
     """Scripts find the keys that they know, with the content of the response."""
     rows = scene.rows()
-    assert {row.rpc for row in rows} == SERVICE.methods_by_name.keys() - WATCH_RPCS.keys() - {"GetCallerProfile"}
+    without_struct = {*WATCH_RPCS, *PERSONAL_RPCS, "GetCallerProfile"}
+    assert {row.rpc for row in rows} == set(SERVICE.methods_by_name) - without_struct
     for row in rows:
         if row.rpc in ("SplitShard", "TransferShard"):  # there is neither such a shard nor another voter
             with pytest.raises(grpc.RpcError):

@@ -104,21 +104,26 @@ def test_a_rerun_that_would_give_a_child_the_old_value_is_refused(
         (computing, {"what": "X"}, "x", True),
     ],
 )
-def test_a_rerun_that_may_be_right_is_started(
+def test_a_rerun_needs_force_only_if_it_may_be_wrong(
     site: Site, caplog: pytest.LogCaptureFixture, flow: Any, variables: dict[str, str], result: str, is_reported: bool
 ) -> None:
     """03/E-1826"""
     run = site.client.start(flow, "x")
     run.result(timeout=SECONDS)
-    assert run.rerun("paying", variables=variables).result(timeout=SECONDS) == result
+    if is_reported:
+        with pytest.raises(Conflict, match="may keep the arguments"):
+            run.rerun("paying", variables=variables)
+    assert run.rerun("paying", variables=variables, force=is_reported).result(timeout=SECONDS) == result
     assert ("without the new" in caplog.text) == is_reported
 
 
-def test_a_rerun_warns_of_an_event_with_the_old_value(site: Site, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_rerun_needs_force_to_emit_the_old_value(site: Site, caplog: pytest.LogCaptureFixture) -> None:
     """03/E-1826"""
     run = site.client.start(emitting, "x")
     run.result(timeout=SECONDS)
-    run.rerun("paid", variables={"what": "y"})
+    with pytest.raises(Conflict, match="may keep the arguments"):
+        run.rerun("paid", variables={"what": "y"})
+    run.rerun("paid", variables={"what": "y"}, force=True)
     assert "The step paid may keep the arguments that it had, without the new what" in caplog.text
 
 

@@ -107,7 +107,8 @@ async def execute(plan: list[Any], slots: asyncio.Semaphore) -> None:
             for it in calls:
                 group.create_task(it)
     elif kind in ("race", "background"):
-        tasks = [asyncio.create_task(it, name=kind) for it in calls]
+        name = f"{kind} {random.random()}"
+        tasks = [asyncio.create_task(it, name=name) for it in calls]
         try:
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         finally:

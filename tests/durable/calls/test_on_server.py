@@ -139,9 +139,12 @@ async def verifying(pin: str) -> int:
     return await verify_far(pin)
 
 
-def test_a_workflow_can_mask_the_argument_of_an_external_task(
-    lh_server: Server, caplog: pytest.LogCaptureFixture
-) -> None:
+@workflow
+async def revealing(pin: str) -> int:
+    return await verify_far(pin)
+
+
+def test_a_workflow_must_mask_the_argument_that_an_external_task_does_not(lh_server: Server) -> None:
     """02/E-3321."""
 
     @task
@@ -152,7 +155,10 @@ def test_a_workflow_can_mask_the_argument_of_an_external_task(
         run = client.start(verifying, "hunter2")
         assert run.result() == 7
         assert "hunter2" not in repr(run.story())
-    assert "cannot mask pin" in caplog.text
+        with pytest.raises(DeploymentError, match=r"cannot mask pin.*mask the argument in the workflow revealing"):
+            deploy(revealing)
+        with pytest.raises(TypeError, match="cannot mask pin"):
+            client.run_task(verify_far, "hunter2")
 
 
 def test_an_earlier_worker_gets_only_the_calls_that_it_reads(lh_server: Server) -> None:

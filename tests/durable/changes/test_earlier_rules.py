@@ -19,10 +19,9 @@ from tests.durable.values.modules import SECONDS, main_with, module_of
 from tests.support.earlier_rules import deploying_as_0_4_0
 
 HELPERS = """
-import atexit, logging, selectors, sqlite3
+import logging, selectors, sqlite3
 from littlehorse.durable import receive
 connection = sqlite3.connect(":memory:", check_same_thread=False)
-atexit.register(connection.close)
 connection.execute("create table orders (number)")
 harmless = selectors.SelectSelector()  # a manager that is on no list
 @task

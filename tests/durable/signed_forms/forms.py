@@ -32,3 +32,8 @@ def exported(*words: str) -> list[Any]:
             main(["signatures", "export", *words, "--output", "json"])
         output.seek(0)
         return list(json.load(output)["signatures"])
+
+
+def without_calls(signatures: list[Any]) -> list[Any]:
+    """Leaves out what the export reads from the steps of runs, and so loses with them."""
+    return [{name: value for name, value in it.items() if "later_calls" not in name} for it in signatures]

@@ -12,7 +12,7 @@ from pydantic_ai import Agent
 from littlehorse._cli.main import main
 from littlehorse._connection.admin.admin_pb2 import EraseWfRunsRequest
 from littlehorse.client import Client, Run
-from littlehorse.durable import ask_signed, receive, workflow
+from littlehorse.durable import ask_signed, receive, task, workflow
 from littlehorse.pydantic_ai import DurableAgent
 from littlehorse.testing import Server
 from tests.durable.background_workers import served
@@ -22,6 +22,7 @@ from tests.server.security.callers import Callers
 from tests.support.driver import DEADLINE_SECONDS, eventually
 
 DAY = timedelta(days=1)
+BUREAU = {"is down": True}
 adviser = DurableAgent(Agent("test", name="adviser"))
 
 
@@ -55,9 +56,26 @@ async def guaranteed(person: str, guarantor: str) -> None:
     await identification.with_options(key="check")(guarantor)
 
 
+@task(retries=0)
+async def ask_bureau(person: str) -> None:
+    if BUREAU["is down"]:
+        raise ConnectionError("the bureau is down")
+
+
+@workflow
+async def scoring(person: str) -> None:
+    await ask_bureau(person)
+
+
+@workflow
+async def scored(person: str, guarantor: str) -> None:
+    await scoring(guarantor)
+    await receive("decided", None)
+
+
 @pytest.fixture(scope="module")
 def client(lh_server_of_session: Server) -> Iterator[Client]:
-    with served(lh_server_of_session, mortgage, guaranteed) as client:
+    with served(lh_server_of_session, mortgage, guaranteed, scored) as client:
         yield client
 
 
@@ -123,3 +141,28 @@ def test_an_erasure_does_not_fail_the_open_run_of_another_person(
     client.run_by_id(check.id).send_event("identified")
     run.result(timeout=DEADLINE_SECONDS)
     assert erase(capsys, 0, "person=gil")["wf_runs"] == [check.id]
+
+
+def test_an_erasure_keeps_a_child_until_its_parent_has_got_the_result(
+    client: Client, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """07/E-8161. The parent waits for a rescue, and is then stopped while its child ends."""
+    run = client.start(scored, "bea", "hal")
+    assert run.wait(DEADLINE_SECONDS) == "ERROR"
+    [child] = (it.id for it in client.runs(scoring))
+    assert [it["wf_run"] for it in erase(capsys, 1, "person=hal")["kept"]] == [child]
+    BUREAU["is down"] = False
+    run.rescue()
+    eventually(lambda: run.waits_for("decided"), "it has got the result")
+    assert erase(capsys, 0, "person=hal")["wf_runs"] == [child]
+    run.send_event("decided")
+    run.result(timeout=DEADLINE_SECONDS)
+
+    stopped = client.start(guaranteed, "cy", "ivo")
+    [check] = eventually(lambda: [it.id for it in client.runs(identification) if stopped.id in it.id], "it starts")
+    stopped.stop()
+    client.run_by_id(check).send_event("identified")
+    client.run_by_id(check).result(timeout=DEADLINE_SECONDS)
+    assert [it["wf_run"] for it in erase(capsys, 1, "person=ivo")["kept"]] == [check]
+    stopped.resume()
+    stopped.result(timeout=DEADLINE_SECONDS)

@@ -17,7 +17,7 @@ from littlehorse.model import RunWfRequest
 from littlehorse.testing import Server
 from littlehorse.workflow import Workflow
 from tests.durable.background_workers import served
-from tests.durable.signed_forms.forms import exported, open_form
+from tests.durable.signed_forms.forms import exported, open_form, without_calls
 from tests.durable.versions.releases import Shop
 from tests.server.security.callers import Callers
 from tests.support.driver import DEADLINE_SECONDS, eventually
@@ -146,10 +146,11 @@ def test_a_newer_child_is_listed_everywhere_also_after_its_retention(
 
     deal.run.delete()
     with serving(deal.server.address) as api:
-        assert ok(api.get(f"/runs/{deal.run.id}/signatures")) == {"signatures": [signature]}
+        assert without_calls(ok(api.get(f"/runs/{deal.run.id}/signatures"))["signatures"]) == without_calls([signature])
         [row] = csv.DictReader(io.StringIO(api.get("/signatures.csv").text))
         [shown] = api.get(api.base_url.join("/api/view/signature-export"), params={"id": deal.run.id}).json()["rows"]
-    assert (row["is_changed_after_signature"], row["unchecked"]) == ("yes", "the code of tasks and agents")
+    unchecked = "the code of tasks and agents, values that the form did not show, and calls before the form opened"
+    assert (row["is_changed_after_signature"], row["unchecked"]) == ("yes", unchecked)
     assert '"deployment"' in row["changes"]
     assert (shown["isChanged"], shown["deployedAfter"]) == (True, [deal.payer])
 
@@ -248,7 +249,7 @@ def test_a_newer_child_of_a_rerun_is_listed_with_the_origin(deal: Deal) -> None:
         ("repetition", f"note-{deal.shop.number}, {deal.payer}", None),
     ]
     rerun.delete()
-    assert exported(deal.run.id) == [signature]
+    assert without_calls(exported(deal.run.id)) == without_calls([signature])
 
 
 def test_a_run_without_a_signature_records_nothing(deal: Deal) -> None:

@@ -1,5 +1,6 @@
 """A release that edits a shown class changes no signed value, and hides no change."""
 
+import json
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -13,10 +14,10 @@ from littlehorse._text.run_ids import SIGNATURE_LEDGER_ID
 from littlehorse.client import Conflict, Run, RunFailed
 from littlehorse.client.catalog.signature_export import ExportedSignature, Selection, read_page
 from littlehorse.durable import deploy
-from littlehorse.model import WfRunId
+from littlehorse.model import VariableId, WfRunId
 from littlehorse.worker import Workers
 from tests.durable.changes.company import PRELUDE, WORLD
-from tests.durable.signed_forms.forms import open_form
+from tests.durable.signed_forms.forms import open_form, without_calls
 from tests.durable.signed_forms.programs import payment
 from tests.durable.signed_forms.staff import Staff, staff_of
 from tests.durable.versions.releases import Shop
@@ -149,7 +150,7 @@ def changes_after_move(staff: Staff, shop: Shop, run: Run[Any], change: str) -> 
     assert (move["kind"], signature["is_changed_after_signature"]) == ("migration", bool(changes))
     assert [it.name for it in staff.shown("ann", form).forced_changes[1:]] == [it["name"] for it in changes]
     assert staff.lh("ops", "runs", "delete", run.id) == 0
-    assert signature_of(staff, run) == signature
+    assert without_calls([signature_of(staff, run)]) == without_calls([signature])
     return [it["name"] for it in changes]
 
 
@@ -179,6 +180,57 @@ def test_a_mask_hides_no_change_after_a_migration(staff: Staff, shop: Shop) -> N
         run = started(staff, shop)
     with released(staff, shop, masked | REORDERED):
         assert "request" in changes_after_move(staff, shop, run, "pin")
+
+
+RENAMED_PIN = {"    pin: str": '    code: str = Field(validation_alias=AliasChoices("code", "pin"))'}
+
+
+@pytest.mark.parametrize(
+    ("edits", "iban", "stored_iban"),
+    [
+        (RENAMED_PIN | {"@workflow()": '@workflow(masked=["request.code"])'}, "DE01", "DE01"),
+        ({"@workflow()": '@workflow(masked=["request"])'}, "*****", None),
+    ],
+    ids=["renamed secret", "new mask"],
+)
+def test_only_a_new_mask_hides_what_a_form_has_shown(
+    staff: Staff, shop: Shop, edits: dict[str, str], iban: str, stored_iban: str | None
+) -> None:
+    """06/E-8106."""
+    with released(staff, shop, {"@workflow()": '@workflow(masked=["request.pin"])'}):
+        run = started(staff, shop)
+    with released(staff, shop, edits):
+        run.migrate()
+        staff.answer("ann", open_form(run, "a"), {"given": True})
+        eventually(lambda: run.waits_for(f"change-{shop.number}"), "it has read the answer")
+    stored = staff.call("ops", "GetVariable", VariableId(wf_run_id=run.wf_run_id, name="request")).value
+    fields = json.loads(stored.json_obj or "{}")
+    assert (fields.get("iban"), fields.get("code", "*****")) == (stored_iban, "*****")
+    signature = signature_of(staff, run)
+    assert (signature["values"] or {})["request.iban"] == iban
+    assert staff.lh("ops", "runs", "delete", run.id, "--force") == 0
+    assert without_calls([signature_of(staff, run)]) == without_calls([signature])
+
+
+def test_a_later_secret_in_a_variable_does_not_hide_what_was_signed(staff: Staff, shop: Shop) -> None:
+    """06/E-8106."""
+    edits = {
+        "@workflow()": '@task(masked=["return"])\nasync def secret_fee_N() -> int:\n    return 7\n\n@workflow()',
+        "    await ask_": "    fee = 5\n    await ask_",
+        ', "line"]': ', "fee"]',
+        'request.extras["fee"] = 0': "fee = await secret_fee_N()",
+    }
+    with released(staff, shop, edits):
+        run = started(staff, shop)
+        staff.answer("ann", open_form(run, "a"), {"given": True})
+        run.send_event(f"change-{shop.number}", "extras")
+        run.wait(DEADLINE_SECONDS)
+    assert staff.call("ops", "GetVariable", VariableId(wf_run_id=run.wf_run_id, name="fee")).masked
+    signature = signature_of(staff, run)
+    assert (signature["values"] or {})["fee"] == 5
+    assert [(it["before"], it["value"]) for it in signature["changes"]] == [(5, "*****")]
+    assert staff.lh("ops", "runs", "delete", run.id) == 0
+    assert without_calls([signature_of(staff, run)]) == without_calls([signature])
 
 
 def test_a_signature_is_exported_after_its_migration_was_erased(staff: Staff, shop: Shop) -> None:

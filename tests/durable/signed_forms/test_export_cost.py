@@ -58,7 +58,7 @@ def test_signatures_before_and_after_a_period_need_no_more_rows(client: Client, 
     for signer, count in (("early", 1), ("ann", 2), ("late", 1)):
         sign(client, signer, count)
     few = min(rows_of_period("ann") for _ in range(3))  # the server's own jobs read rows too
-    assert 0 < few < 20, "reading each of the earlier or of the later signatures must fail this test"
-    for signer, count in (("early", 20), ("bob", 2), ("late", 20)):
+    assert 0 < few < 30, "reading each of the earlier or of the later signatures must fail this test"
+    for signer, count in (("early", 30), ("bob", 2), ("late", 30)):
         sign(client, signer, count)
     eventually(lambda: rows_of_period("bob") <= few, "the export reads no more rows")

@@ -169,7 +169,14 @@ class Scenario:
         assert listed & {"correction", "continuation", "repetition"} == set(self.overrides)
         if not (self.unrest or self.fee or self.overrides):
             assert not any(it["is_changed_after_signature"] for it in signatures)
+        calls = (call for it in signatures for call in it["later_calls"] if call["call"].startswith("pay"))
+        exported_payments = [{it["name"]: it for it in call["arguments"]} for call in calls]
         for number, euros, iban in payments:
+            paid = {"number": number, "euros": euros, "iban": iban}
+            named = [it for it in exported_payments if {name: it[name]["value"] for name in it} == paid]
+            is_seen = {"part": {"number": number, "euros": euros}, "iban": iban} in self.seen.values()
+            assert named
+            assert is_seen or not any(all(it["status"] == "seen" for it in each.values()) for each in named)
             for group in self.groups:
                 own = [it for it in signatures if (it["group"], it["values"]["part"]["number"]) == (group, number)]
                 assert any(self._covers(it, euros, iban) for it in own), (number, euros, iban, own)
@@ -190,7 +197,7 @@ class Scenario:
 def test_each_difference_between_a_signature_and_a_payment_is_refused_overridden_or_named(
     lh_server_of_session: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int
 ) -> None:
-    """06/E-8100, E-8110, E-8112, E-8113, E-8114, E-8120, E-8121, E-8130."""
+    """06/E-8100, E-8110, E-8112, E-8113, E-8114, E-8120, E-8121, E-8124, E-8130."""
     server, shop = lh_server_of_session, Shop(tmp_path, monkeypatch)
     scenario = Scenario(seed, shop, tmp_path / "ledger")
     print(scenario.text)

@@ -2,6 +2,7 @@
 
 import hashlib
 import random
+import zipfile
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import dataclass
@@ -154,3 +155,25 @@ def test_the_page_of_a_run_points_to_signatures_that_only_the_export_has(client:
         page.goto("about:blank")
         page.goto(f"{url}#/run?id={run.id}")
         page.get_by_text("The export has further signatures").wait_for()
+
+
+def test_a_case_is_held_exported_and_released_on_its_page(client: Client, url: str, page: Any) -> None:
+    """07/E-8170, E-8180."""
+    run = client.start(delivery_note)
+    page.goto(f"{url}#/run?id={run.id}")
+    page.get_by_role("button", name="Place a legal hold").click()
+    page.get_by_label("Reason").fill("<b>lawsuit</b>")
+    page.get_by_role("button", name="Place it").click()
+    page.get_by_text("Under a legal hold").wait_for()
+    with page.expect_download() as download:
+        page.get_by_role("link", name="Export the case").click()
+    with zipfile.ZipFile(download.value.path()) as archive:
+        exported_page = archive.read("index.html").decode()
+    page.get_by_role("button", name="Lift the hold").click()
+    page.get_by_label("Reason").fill("settled")
+    page.get_by_role("button", name="Lift it").click()
+    page.get_by_text("Under a legal hold").wait_for(state="detached")
+    assert [(it.reason, it.lift_reason) for it in run.holds()] == [("<b>lawsuit</b>", "settled")]
+    page.goto("about:blank")
+    page.set_content(exported_page)
+    assert page.get_by_text("<b>lawsuit</b>").count() == 1

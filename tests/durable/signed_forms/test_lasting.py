@@ -11,7 +11,7 @@ from littlehorse._cli.main import main
 from littlehorse.client import Client, Run
 from littlehorse.testing import Server
 from tests.durable.background_workers import served
-from tests.durable.signed_forms.forms import exported, open_form
+from tests.durable.signed_forms.forms import exported, open_form, without_calls
 from tests.durable.signed_forms.purchases import DAY, SignOff, purchase, sign_off, subscription
 from tests.support.driver import DEADLINE_SECONDS, eventually
 from tests.web.api.conftest import ok, problem, serving
@@ -50,7 +50,7 @@ def exists(run: str) -> bool:
 
 
 def test_a_signature_is_the_same_after_its_child_and_its_root(client: Client, server: Server) -> None:
-    """06/E-6520, E-6521. The child is kept for a day, and the root for 100 days after its end."""
+    """06/E-6520, E-6521, E-8126. The child is kept for a day, and the root for 100 days after its end."""
     began = server.now().isoformat()
     run = signed_purchase(client, "kim")
     run.set_variable("euros", 950, override_signatures=True)
@@ -60,10 +60,14 @@ def test_a_signature_is_the_same_after_its_child_and_its_root(client: Client, se
 
     server.skip(3 * DAY)
     assert not exists(accepted["run"])
-    assert exported(run.id) == exported(accepted["run"]) == exported("--earliest", began) == signatures
+    assert exported(run.id) == exported(accepted["run"]) == exported("--earliest", began)
+    assert without_calls(exported(run.id)) == without_calls(signatures)
     run.delete()
     server.skip(99 * DAY)
-    assert exported(run.id) == exported("--earliest", began) == signatures
+    assert (kept := exported(run.id)) == exported("--earliest", began)
+    assert without_calls(kept) == without_calls(signatures)
+    assert kept[1]["later_calls_verdict"] == "inconclusive"
+    assert kept[1]["later_calls_summary"].endswith("has been deleted.")
     server.skip(2 * DAY)
     assert exported("--earliest", began) == []
 

@@ -1,7 +1,7 @@
 """Predicts from what happens in a simulated run whether it must fail for an error that no code reads.
 
 It watches steps fail, and branches being cancelled and ending. It does not look at the run's own list of unread
-exceptions, or at its marks. The workflow names its branches: "background", "race", or "gather" and a number.
+exceptions, or at its marks. The workflow names its branches: "background", "race" or "gather", and a number.
 """
 
 from __future__ import annotations
@@ -37,6 +37,9 @@ class UnreadFailures:
         self._run_cancelled_at: int | None = None
         self._branches_before_cleanup = 0
         self._ended_gatherings: set[str] = set()
+        self._winners: list[tuple[str, object]] = []
+        self._losers: list[tuple[tuple[str, object], BaseException]] = []
+        """Each race is given by its name and by an object of the activation in which the branch has ended."""
         self._unread: list[tuple[int, bool, BaseException]] = []
         for cls, name, watch in (
             (Operation, "settle", self._on_settled),
@@ -74,8 +77,12 @@ class UnreadFailures:
                 self._ended_gatherings.add(name)
         elif is_cancelled and caught:  # a cancelled `each` raises no error
             errors = caught
-        elif not (name == "background" or (name == "race" and is_cancelled)):
+        elif not name.startswith(("background", "race")):
             errors = []
+        if name.startswith("race") and state == "finished" and error is None:
+            self._winners.append((name, scope.races))
+        elif name.startswith("race") and not is_cancelled:
+            self._losers += [((name, scope.races), it) for it in errors]
         for it in errors:
             if not is_cancelled or self._is_after(it, self._cancelled_at.get(task.branch)):
                 self._unread.append(
@@ -102,7 +109,12 @@ class UnreadFailures:
             error
             for ended_at, is_cleanup, error in self._unread
             if at is None or (is_cleanup and ended_at > at and self._is_after(error, at))
+            if not self._has_lost_to_a_result(error)
         ]
+
+    def _has_lost_to_a_result(self, error: BaseException) -> bool:
+        races = (race for race, it in self._losers if it is error)
+        return any(name == won and moment is then for name, moment in races for won, then in self._winners)
 
 
 def _watched(method: Any, watch: Any, workflow: str) -> Any:

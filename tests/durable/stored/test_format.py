@@ -32,7 +32,7 @@ from tests.released.resumable import holding
 from tests.released.resumable.archives import CONTENTS
 
 RELEASED = json.loads(CONTENTS.read_text())
-UNRELEASED = ("Binding", "SigningCall", "Watch")
+UNRELEASED = ("Binding", "Deviation", "SigningCall", "Watch")
 """The classes of the machine that no release has stored yet."""
 PAGE = Path(format.__file__).with_name("README.md").read_text()
 RECURSIVE = dict.fromkeys(("Part", "Outline", "TreeData", "_Field"), object)

@@ -97,6 +97,18 @@ def test_a_loose_declaration_works_and_gets_no_renamed_field(company: Company, c
     assert "is named flagged in the run" in company.release(payments=PAYMENTS.replace(FIELD, ALIASED)).refusal()
 
 
+def test_a_loose_declaration_must_not_lose_a_field(company: Company) -> None:
+    """02/E-4204: the task would drop a field of its input, or the caller would miss a renamed one of the result."""
+    echo = "@task\nasync def echo(verdict: Verdict) -> None: ...\n"
+    company.release(payments=PAYMENTS.replace(FIELD, ALIASED) + echo).deploy()
+    further = '\n    note: str = ""'
+    sender = VERDICT.replace(FIELD, ALIASED + further) + echo.replace("@task", "@external_task")
+    sender += "@workflow\nasync def checkout() -> None:\n    await echo(Verdict(1, note='urgent'))"
+    assert "verdict.note" in company.release(orders=sender).refusal()
+    reader = DECLARED.replace(FIELD, FIELD + further) + CHECKOUT
+    assert "result.note" in company.release(orders=unnamed(reader)).refusal()
+
+
 def test_a_declaration_may_have_the_names_of_the_owner_as_aliases(company: Company, client: Client) -> None:
     """02/E-4204."""
     model = "from pydantic import BaseModel, Field\nclass Card(BaseModel):\n    {}\n"

@@ -193,7 +193,7 @@ def test_no_rpc_reaches_a_run_of_another_application(scene: Scene) -> None:
         GetRepair GetServerVersion GetStructDef GetTaskDef GetTaskDefSchema GetTaskWorkerGroup GetUserTaskDef GetWfSpec
         GetWorkflowEventDef GetWorkflowMigrationPlan ListFailedHandlers ListFailingTasks ListLimits ListOldestWfRuns
         ListOwners ListRepairs ListSchedules ListWfRuns ListWorkflowCalls SearchExternalEventDef SearchTaskDef
-        SearchWfRun SearchWfSpec SumTaskMetrics Whoami
+        SearchWfRun SearchWfSpec SumTaskMetrics Whoami GetPerson ListCases PutPerson RecordSignIn
     """.split())  # fmt: skip  # noqa: SIM905
 
 

@@ -1,5 +1,6 @@
 """Draws annotations with validators outside any model, and JSON that they may accept."""
 
+import json
 import random
 from collections.abc import Callable
 from typing import Any
@@ -21,6 +22,14 @@ LEAVES = TEXTS | {
     "Annotated[int | None, AfterValidator(lambda it: counted(it or 0))]": lambda draw: draw.choice((None, 5, 99)),
     "Annotated[Decimal, AfterValidator(lambda it: round(it, 2) + counted(0))]": lambda draw: "9.999",
     "Annotated[Decimal, BeforeValidator(lambda it: it.replace(',', '') + '1')]": lambda draw: "1,000.5",
+    # Pydantic's other markers, and classes that stand for a validator. "YUdrPQ==" is base64 of base64.
+    "pydantic.Base64Str": lambda draw: draw.choice(("YUdrPQ==", "YUdrPQ==", "no base64")),
+    "pydantic.Json[str]": lambda draw: json.dumps(json.dumps("quoted")),
+    "pydantic.JsonValue": lambda draw: {"sizes": [1, None]},
+    "pydantic.FutureDate": lambda draw: draw.choice(("2999-01-01", "2999-01-01", "2001-01-01")),
+    "pydantic.PastDate | None": lambda draw: draw.choice((None, "2001-01-01", "2999-01-01")),
+    "pydantic.DirectoryPath": lambda draw: draw.choice((".", ".", "no such folder")),
+    "Annotated[str, pydantic.ValidateAs(int, lambda it: str(it + 1))]": lambda draw: draw.choice(("7", "7", "x")),
     "Literal['all'] | Annotated[str, AfterValidator(str.swapcase)]": lambda draw: draw.choice(("all", "Ann")),
 }
 RECORDS = (
@@ -34,7 +43,7 @@ ROW = "class {name}(NamedTuple):\n    part: {part}\n    size: Annotated[int, Aft
 
 def draw_annotated(draw: random.Random) -> tuple[str, str, Any]:
     """Returns the source of some definitions, an annotation that uses them, and data that may be valid."""
-    source = HEAD + "from typing import Literal, NamedTuple, TypedDict\n"
+    source = HEAD + "import pydantic\nfrom typing import Literal, NamedTuple, TypedDict\n"
     part = draw.choice(list(LEAVES))
     data = LEAVES[part](draw)
     for number in range(draw.randrange(3)):

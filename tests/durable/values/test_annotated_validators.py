@@ -5,7 +5,7 @@ import random
 import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import UTC, date, datetime
 from decimal import Decimal
 from functools import wraps
 from inspect import Parameter
@@ -14,7 +14,7 @@ from typing import Annotated, Any
 from zoneinfo import ZoneInfo
 
 import pytest
-from pydantic import AfterValidator, BaseModel, TypeAdapter, ValidationError, model_validator, validate_call
+from pydantic import AfterValidator, BaseModel, Json, TypeAdapter, ValidationError, model_validator, validate_call
 
 from littlehorse._values.compiled import converter_for
 from littlehorse._values.converter import ValueMismatch
@@ -179,6 +179,46 @@ def test_an_alias_that_contains_itself_has_its_validators_at_every_depth(lh_serv
         run = client.start(main, [1, [2, [3]]])
         run.send_event("more", [[4]])
         assert run.result(timeout=SECONDS) == "[100, [200, [300]]] [[400]]"
+
+
+MARKERS = """
+from dataclasses import dataclass
+from pydantic import Base64Str, DirectoryPath, FutureDate, Json
+from pydantic_core import core_schema
+from littlehorse.durable import receive
+@dataclass(frozen=True)
+class Prefixed:
+    prefix: str
+    def __get_pydantic_core_schema__(self, source, handler):
+        return core_schema.no_info_after_validator_function(lambda it: self.prefix + it, handler(source))
+@task
+async def echo(text: Base64Str, phone: Annotated[str, Prefixed("+49")]) -> str:
+    return f"{text} {phone}"
+@workflow
+async def main(
+    text: Base64Str, phone: Annotated[str, Prefixed("+49")], due: FutureDate, sizes: Json[list[int]], to: DirectoryPath
+) -> str:
+    return f"{await echo(text, phone)} {due} {sizes} {to} {await receive('more', Base64Str)}"
+"""
+
+
+def test_a_marker_with_a_schema_of_its_own_is_a_validator(lh_server: Server, tmp_path: Path) -> None:
+    module = module_of(IMPORTS + MARKERS, tmp_path)
+    inputs = {"text": "YUdrPQ==", "phone": "30", "due": date(2999, 1, 1), "sizes": [1], "to": Path()}
+    with served(lh_server, module.main) as client:
+        for run in (client.start(module.main, **inputs), client.start("main", inputs=inputs)):
+            run.send_event("more", "aGk=")
+            assert run.result(timeout=SECONDS) == "aGk= +4930 2999-01-01 [1] . hi"
+        assert client.run_task(module.echo, "aGk=", "30").result(timeout=SECONDS) == "hi +4930"
+        with pytest.raises(RunFailed, match=r"due.*should be in the future"):
+            client.start("main", inputs=inputs | {"due": date(2001, 1, 1)}).result(timeout=SECONDS)
+
+
+@pytest.mark.parametrize("sizes", ["[1, 2]", [1, 2]])
+def test_json_takes_a_text_and_parsed_data(sizes: object) -> None:
+    assert read_entering_content(sizes, Json[list[int]], "It") == [1, 2]
+    with pytest.raises(SerdeException, match="It is not valid"):
+        read_entering_content('["x"]', Json[list[int]], "It")
 
 
 def test_a_validator_that_cannot_be_frozen_is_refused(tmp_path: Path) -> None:

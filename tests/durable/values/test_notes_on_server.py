@@ -18,7 +18,7 @@ from littlehorse._cli.main import main as lh
 from littlehorse._connection.admin.worker_fit_pb2 import WorkerFit
 from littlehorse.client import Client, Conflict, InvalidRequest, Run, RunFailed
 from littlehorse.config import LHConfig
-from littlehorse.durable import deploy
+from littlehorse.durable import CompileError, deploy
 from littlehorse.model import (
     ListNodeRunsRequest,
     ListTaskRunsRequest,
@@ -161,11 +161,11 @@ def test_the_parameter_of_a_handler_is_masked(client: Client, capsys: pytest.Cap
     assert b"5555" * 3 not in everything_of(run)
 
 
-def test_a_deployment_warns_of_a_readable_event(client: Client, tmp_path: Path, caplog: Any) -> None:
+def test_a_deployment_refuses_a_readable_event(client: Client, tmp_path: Path) -> None:
     """03/E-2241"""
     source = Path(programs.__file__).read_text().replace('(masked="new_card")', '(name="unmasked")')
-    deploy(module_of(source, tmp_path).subscription, force=True)  # its tasks are copies
-    assert "the event request-change_card is readable" in caplog.text
+    with pytest.raises(CompileError, match="the event request-change_card is readable"):
+        deploy(module_of(source, tmp_path).subscription, force=True)  # its tasks are copies
 
 
 def test_erasure_finds_a_value_that_only_notes_have(client: Client, capsys: pytest.CaptureFixture[str]) -> None:

@@ -91,6 +91,7 @@ async def fetched_0(way: str) -> str:
         return await later(taken[0])
     return await later(await outside_0())
 """
+REASONS = "too much|less than|below|at most|Base64 decoding|in the (future|past)|point to a directory|valid integer"
 REFUSAL = "raise ValueError('validated again')"
 FIRST_VALIDATOR = f"    own: int\n    @model_validator(mode='after')\n    def refuse(self): {REFUSAL}\n"
 
@@ -213,7 +214,7 @@ def test_a_value_is_validated_at_its_entrance_and_nowhere_else(
         of_task = results_of_task(sender, text)
     assert len(refusals) >= 21
     for name, refusal in (refusals if is_valid else refusals | of_task).items():
-        assert not refusal if is_valid else re.search("too much|less than|below|at most", refusal), (name, refusal)
+        assert not refusal if is_valid else re.search(REASONS, refusal), (name, refusal)
     if not is_valid:
         return
     assert of_task == dict.fromkeys(of_task, expected)

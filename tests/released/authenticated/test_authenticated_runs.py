@@ -14,6 +14,7 @@ import pytest
 from littlehorse._connection.admin.admin_pb2 import ChangeInboxTaskRequest, SearchInboxRequest
 from littlehorse._values.notes.messages import data_of_message
 from littlehorse.client import Conflict, NotAllowed
+from littlehorse.client.catalog.signature_export import UNCHECKED
 from tests.durable.signed_forms.forms import open_form
 from tests.durable.signed_forms.staff import ISSUER, Staff
 from tests.released import copies
@@ -59,6 +60,7 @@ def test_a_signature_keeps_its_account_its_values_and_their_changes(staff: Staff
     """06/E-5705, E-5710, E-5712, E-5770. A later export may have more fields."""
     [released] = json.loads((folder / make.EXPORT).read_text())["signatures"]
     [signature] = json.loads(make.exported(staff))["signatures"]
+    released["unchecked"] = UNCHECKED  # it describes the export, and is not stored
     assert {field: signature[field] for field in released} == released
     assert (signature["issuer"], signature["subject"]) == (ISSUER, "subject-of-ann")
     assert signature["values"]["euros"] == 900

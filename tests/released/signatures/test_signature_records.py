@@ -7,9 +7,10 @@ import pytest
 
 from littlehorse._cli.main import main
 from littlehorse.client import Client, Conflict
+from littlehorse.client.catalog.signature_export import UNCHECKED
 from littlehorse.model import RunWfRequest
 from littlehorse.workflow import Workflow
-from tests.durable.signed_forms.forms import exported, open_form
+from tests.durable.signed_forms.forms import exported, open_form, without_calls
 from tests.released import copies
 from tests.released.configured.scenes import functions_of
 from tests.released.noted.scenes import serving
@@ -26,7 +27,8 @@ pytestmark = pytest.mark.locked
 def test_kept_signatures_and_declared_values_last(name: str, tmp_path: Path) -> None:
     """06/E-6501, E-6510, E-6520. The runs move to more shards meanwhile. A later export may have more fields."""
     folder = copies.unpack(make.ARCHIVES.provide(name, tmp_path), tmp_path / "copy")
-    released = json.loads((folder / make.EXPORT).read_text())
+    # `unchecked` describes the export, and is not stored.
+    released = [it | {"unchecked": UNCHECKED} for it in json.loads((folder / make.EXPORT).read_text())]
     found = [(it["signer"], it["values"]["euros"], it["is_changed_after_signature"]) for it in released]
     assert found == [("ann", 900, True), ("bob", 10, False), ("cem", 70, False)]
     with running_server(folder, "--shards", "5") as server, Client() as client, make.workers():
@@ -68,7 +70,7 @@ def test_signatures_from_before_the_index_are_in_the_same_export(tmp_path: Path)
             ("bob", None),
             ("cem", {"euros": 11}),
         ]
-        assert signatures[0] == ann
+        assert without_calls(signatures[:1]) == without_calls([ann])
 
 
 def test_a_deployment_is_listed_with_a_signature_from_before_the_index(tmp_path: Path) -> None:

@@ -200,11 +200,11 @@ class Servers(contextlib.ExitStack):
 
     def __init__(self, folder: Path) -> None:
         super().__init__()
-        self._folder = folder
+        self.folder = folder
 
     def start(self, name: str, *arguments: str, has_small_log: bool = True) -> ServerProcess:
         """Starts a server on the directory with this name."""
-        server = ServerProcess(self._folder / name, *MEMORY, "--split", "off", *arguments)
+        server = ServerProcess(self.folder / name, *MEMORY, "--split", "off", *arguments)
         server.environment, server.start_seconds = SMALL_SEGMENTS if has_small_log else {}, SECONDS
         self.callback(server.kill)
         server.start()
@@ -212,13 +212,13 @@ class Servers(contextlib.ExitStack):
 
     def restore(self, backup: Path | str, name: str, count: int, *options: str) -> list[ServerProcess]:
         """Fills and starts a cluster with `lh backups restore`. Each server gets the addresses of the earlier ones."""
-        plan = self._folder / f"{name}.plan"
+        plan = self.folder / f"{name}.plan"
         rows = json.loads(
             run_lh("backups", "restore", backup, plan, "--servers", str(count), *options, "--output", "json")
         )["servers"]
         servers: list[ServerProcess] = []
         for number, row in enumerate(rows, 1):
-            data_dir = self._folder / f"{name}-{number}"
+            data_dir = self.folder / f"{name}-{number}"
             run_lh("backups", "restore", backup, data_dir, "--plan", plan, "--server", str(number))
             assert stored(data_dir) == set(row["shards"])
             others = ("--servers", ",".join(server.address for server in servers)) if servers else ()

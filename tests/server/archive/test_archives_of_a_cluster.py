@@ -154,7 +154,7 @@ def test_a_waiting_split_stops_neither_backups_nor_the_archive(tmp_path: Path) -
         moment_ms = _now_ms()
         eventually(lambda: reaches(moment_ms), "the runs are archived", ARCHIVE_SECONDS)
     assert _restored(archive, tmp_path / "restored", moment_ms) == {"before", "waiting"}
-    data_copy.restore(tmp_path / "backup", tmp_path / "from-backup")
+    restore(tmp_path / "backup", tmp_path / "from-backup")
     assert _names_of_runs(tmp_path / "from-backup") == {"before"}
 
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import grpc
 import pytest
 
-from littlehorse._server.storage import data_copy
+from littlehorse._server.backup.restore.single import restore
 from littlehorse.model import (
     CorrelatedEventConfig,
     ExternalEventDefId,
@@ -87,7 +87,7 @@ def test_no_message_between_shards_is_lost(tmp_path: Path) -> None:
                 eventually(lambda: len(started) > LATER_RUNS, "runs are started")
                 runs = list(started)
                 servers.call_admin(servers.servers[2], "Backup", directory=str(tmp_path / "backup"))
-    data_copy.restore(tmp_path / "backup", tmp_path / "restored")
+    restore(tmp_path / "backup", tmp_path / "restored")
     alone = ServerProcess(tmp_path / "restored", "--dashboard", "off", "--health", "off")
     try:
         with grpc.insecure_channel(alone.start()) as channel:

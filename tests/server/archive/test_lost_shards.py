@@ -160,11 +160,13 @@ def test_a_shard_goes_back_to_a_backup(tmp_path: Path, has_pool: bool) -> None:
         early, late = _crossing("early", 4), _crossing("late", 3)
         ledger.start(*early)
         ledger.pay(*early[:4])
+        ledger.start(erased := next(id for id in _crossing("erased", 1) if shard_of(id, SHARDS) == lost))
         eventually(lambda: ledger.permits() == (PERMITS, 4 - PERMITS), "four orders are paid", SECONDS)
         run_lh("backups", "create", tmp_path / "backup", address=cluster[0].address) if has_pool else _archive(
             cluster, tmp_path / "backup"
         )
 
+        run_lh("erase", "--where", "customer=gone", "--run", erased, address=cluster[0].address)
         for _ in range(3):
             ledger.report(ledger.take())
         ledger.deploy("later")
@@ -186,6 +188,7 @@ def test_a_shard_goes_back_to_a_backup(tmp_path: Path, has_pool: bool) -> None:
         assert "Some of its work is certainly lost" in outcome.stderr
         assert json.loads(outcome.stdout)["removedServers"] == [4, 5, 6]
 
+        eventually(lambda: erased not in ledger.runs(), "the erasure is repeated (10/E-9301)", SECONDS)
         assert ledger.runs() == {*early, *(id for id in late if shard_of(id, SHARDS) == kept)}
         assert ledger.runs(LHStatus.COMPLETED) == {id for id in shipped if shard_of(id, SHARDS) == kept}
         new = _crossing("new", 1)

@@ -39,6 +39,7 @@ def test_a_busy_server_is_listed_without_its_status() -> None:
         wanted_shards=lambda: 3,
         leads_metadata=lambda: False,
         is_damaged=lambda: False,
+        encryption=lambda: None,
         slot_problems=lambda: ["new shards wait"],
         threads=2,
         all_problems=lambda: ["the disk is slow"],

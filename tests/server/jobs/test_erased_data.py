@@ -10,6 +10,7 @@ from littlehorse._server.jobs.erased_data import (
     INCOMPLETE,
     PAUSE_SECONDS,
     SPACE_SECONDS,
+    SWEEP_MS,
     ErasedDataRemover,
 )
 from littlehorse._server.monitoring.metric_samples import Sample
@@ -23,6 +24,10 @@ class Files:
         self.steps: list[str] = []
         self.log_is_in_use = True
         self.disk_space = 1.0
+        self.now_ms = 0
+
+    def wall_ms(self) -> int:
+        return self.now_ms
 
     def applied_erasures(self) -> int:
         return self.erasures
@@ -75,6 +80,19 @@ def test_stores_are_compacted_before_the_log() -> None:
     assert (remover.step(), remover.problems) == (PAUSE_SECONDS, [])
     assert files.steps == ["flush 0", "flush 1", "store from ''", "store from 'k'", "store from ''", "log"]
     assert remover.step() == DELAY_SECONDS, "another erasure came after the flush"
+
+
+def test_deleted_data_is_swept_once_in_each_interval() -> None:
+    """07/E-8152. A sweep does not delay the next erasure."""
+    files = Files()
+    files.disk_space, files.log_is_in_use = 0.0, False
+    stores = [Tables(files, b"")]
+    remover = ErasedDataRemover(files, lambda: 1, lambda: stores, sweep_offset_ms=5)
+    files.now_ms = SWEEP_MS - 6
+    assert remover.step() is None
+    files.now_ms += 1
+    assert [remover.step() for _ in range(4)] == [DELAY_SECONDS, 0.0, 0.0, None]
+    assert files.steps == ["flush 0", "store from ''", "log"]
 
 
 def test_no_store_is_skipped_when_a_replica_leaves() -> None:

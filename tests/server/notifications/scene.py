@@ -14,7 +14,7 @@ from littlehorse._server.delivery.errors import DeliveryRejected
 from littlehorse._server.errors import Code, RpcError
 from littlehorse._server.notifications import delivery, notifier
 from littlehorse._server.notifications.channel import NotificationChannel
-from littlehorse._server.notifications.problems import IncompleteSearch, Problem, Topic
+from littlehorse._server.notifications.problem import IncompleteSearch, Problem, Topic
 from littlehorse._server.services import Services
 from tests.server.fakes import NOW_MS, TENANT, FakeServer
 

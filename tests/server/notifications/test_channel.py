@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
@@ -15,7 +16,8 @@ from littlehorse._server.notifications.channel import (
     check,
     sender_of,
 )
-from littlehorse._server.notifications.problems import Problem, Topic, _outage
+from littlehorse._server.notifications.problem import Problem, Topic
+from littlehorse._server.notifications.problems import _outage
 
 HOUR_MS = 3_600_000
 SMTP = "smtps://ann%40example.com:top%20secret@mail.example.com"
@@ -40,6 +42,17 @@ def test_a_problem_is_new_once() -> None:
     assert 1 <= writes <= 9
     returned = problem("charge", 99 * HOUR_MS + ABSENCE_MS[Topic.FAILURES] + HOUR_MS)
     assert channel.new_problems([returned]) == [returned]
+
+
+@pytest.mark.parametrize("hours", [3, 20])
+def test_a_cause_is_reported_once_more_after_its_acknowledgement(hours: int) -> None:
+    """07/E-7902: although it has not been absent for a day."""
+    channel = NotificationChannel("on-call", "https://example.com/")
+    channel.on_sent([problem("charge", HOUR_MS)], HOUR_MS)
+    returned = replace(problem("charge", hours * HOUR_MS), acknowledged_ms=2 * HOUR_MS)
+    assert (channel.refresh([returned]), channel.new_problems([returned])) == (False, [returned])
+    channel.on_sent([returned], returned.last_ms)
+    assert channel.new_problems([returned]) == []
 
 
 def test_only_selected_topics_are_new() -> None:

@@ -21,7 +21,7 @@ from slack_sdk.models.blocks import Block
 
 from littlehorse._server.notifications.formats import Format, format_of, requests_for
 from littlehorse._server.notifications.message import PROBLEMS_MAX, Message, compose, compose_trial
-from littlehorse._server.notifications.problems import Problem, Topic
+from littlehorse._server.notifications.problem import Problem, Topic
 
 KEY = "0123456789abcdef" * 2
 URL = f"https://example.com/integration/{KEY}/enqueue"

@@ -19,7 +19,7 @@ from littlehorse._server.delivery.errors import DeliveryRejected
 from littlehorse._server.notifications.channel import NotificationChannel
 from littlehorse._server.notifications.delivery import send
 from littlehorse._server.notifications.message import compose
-from littlehorse._server.notifications.problems import Problem, Topic
+from littlehorse._server.notifications.problem import Problem, Topic
 from tests.server.fakes import NOW_MS, FakeServer
 from tests.server.notifications.scene import Scene, problem
 from tests.server.security.certificates import Authority

@@ -11,7 +11,7 @@ from littlehorse._server.data_services import Call
 from littlehorse._server.delivery.errors import DeliveryRejected
 from littlehorse._server.errors import RpcError
 from littlehorse._server.notifications import delivery, notifier
-from littlehorse._server.notifications.problems import Topic
+from littlehorse._server.notifications.problem import Topic
 from littlehorse._server.rpc.notification_channel import send_trial
 from tests.server.fakes import TENANT, FakeServer
 from tests.server.notifications.scene import MINUTE_MS, Scene, problem
@@ -50,6 +50,17 @@ def test_a_short_interruption_causes_no_message(scene: Scene) -> None:
     scene.present = [problem("No worker takes the tasks of ship", Topic.QUEUES)]
     assert scene.run() == []
     assert scene.run(minutes=2) == ["No worker takes the tasks of ship"]
+
+
+def test_a_failed_search_does_not_delay_a_message(scene: Scene) -> None:
+    """An overloaded server, whose searches often fail, would otherwise never report a queue."""
+    scene.put()
+    scene.present = [problem("No worker takes the tasks of ship", Topic.QUEUES)]
+    scene.run()
+    scene.unreadable = Topic.QUEUES
+    assert scene.run(minutes=1) == []
+    scene.unreadable = None
+    assert scene.run() == ["No worker takes the tasks of ship"]
 
 
 def test_a_silent_server_is_reported_although_its_runs_cannot_be_read(scene: Scene) -> None:

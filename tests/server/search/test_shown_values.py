@@ -89,7 +89,7 @@ def test_each_value_of_a_row_finds_only_that_row(
         for name, value in run["variables"].items():
             if value != []:  # a query cannot have an empty list
                 query = {f"var.{name}:is": "null"} if value is None else {f"var.{name}": value}
-                assert by_http(api, query | {"exact": True}) == [run["run"]], query
+                assert by_http(api, query) == [run["run"]], query
                 text = (
                     f"{name} is null" if value is None else f"{name}={value[0] if name.endswith('labels') else value}"
                 )
@@ -98,8 +98,8 @@ def test_each_value_of_a_row_finds_only_that_row(
 
 def test_a_typed_null_finds_none_and_the_text(api: httpx.Client, client: Client) -> None:
     """07/E-6322."""
-    assert by_http(api, {"var.team": "null"}) == ["mine", "theirs"]
-    assert by_http(api, {"var.details.adjuster.name": "null"}) == ["mine"]
+    assert by_http(api, {"var.team": "null", "exact": False}) == ["mine", "theirs"]
+    assert by_http(api, {"var.details.adjuster.name": "null", "exact": False}) == ["mine"]
     assert "null" in problem(api.get(PATH, params={"var.team:is": "kim"}), 400)
 
 
@@ -108,11 +108,12 @@ def test_case_is_ignored_only_without_the_exact_spelling(
     api: httpx.Client, capsys: pytest.CaptureFixture[str], name: str
 ) -> None:
     """07/E-6323: with and without an index."""
-    exact = ok(api.get(PATH, params={f"var.{name}": "kXqT"}))
+    exact = ok(api.get(PATH, params={f"var.{name}": "kXqT", "exact": False}))
     assert ([run["run"] for run in exact["runs"]], exact.get("matched_ignoring_case")) == (["mine"], None)
-    assert by_http(api, {f"var.{name}": "kXqT", "var.details.adjuster.name": "kim"}) == []
-    assert ok(api.get(f"{PATH}/count", params={f"var.{name}": "kxqt"})) == {"count": 2, "matched_ignoring_case": [name]}
-    assert by_http(api, {f"var.{name}": "kxqt", "exact": True}) == []
+    assert by_http(api, {f"var.{name}": "kXqT", "var.details.adjuster.name": "kim", "exact": False}) == []
+    lenient = ok(api.get(f"{PATH}/count", params={f"var.{name}": "kxqt", "exact": False}))
+    assert lenient == {"count": 2, "matched_ignoring_case": [name]}
+    assert by_http(api, {f"var.{name}": "kxqt"}) == [], "a backend gets no runs of another customer"
 
     assert by_lh(capsys, "--var", f"{name}=KxQt") == (["theirs"], "")
     found, note = by_lh(capsys, "--var", f"{name}=kxqt")

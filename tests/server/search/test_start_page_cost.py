@@ -15,7 +15,7 @@ from tests.support.driver import Client, EventLoopThread, ServerProcess, eventua
 COUNTING = """
 import sys
 from littlehorse._cli.main import main
-from littlehorse.shard.store import ReadView
+from littlehorse.shard.read_view import ReadView
 
 rows, get = open(sys.argv[1], "ab", buffering=0), ReadView.get
 ReadView.get = lambda *given: rows.write(b".") and get(*given)

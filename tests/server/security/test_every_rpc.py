@@ -49,6 +49,7 @@ WATCH_RPCS: dict[str, tuple[str, str] | None] = {
     **dict.fromkeys(("ClaimDefinitions", "ClaimReleases", "TransferDefinition"), ("ACL_TASK", "WRITE_METADATA")),
     **dict.fromkeys(("ListOwners", "ListWorkflowCalls", "ReadDefinitions"), ("ACL_WORKFLOW", "READ")),
     **dict.fromkeys(("PurgeTask", "RetryTaskNow", "RetryWfRunNow"), ("ACL_WORKFLOW", "RUN")),
+    **dict.fromkeys(("DeletePerson", "ListPeople"), ("ACL_ALL_RESOURCES", "ALL_ACTIONS")),
     "CloseApplication": ("ACL_ALL_RESOURCES", "ALL_ACTIONS"),
     "ListFailingTasks": ("ACL_WORKFLOW", "READ"),
     "GetSchedule": ("ACL_WORKFLOW", "READ"),
@@ -57,6 +58,8 @@ WATCH_RPCS: dict[str, tuple[str, str] | None] = {
     "ChangeInboxTask": ("ACL_USER_TASK", "RUN"),
     "ExportSignatures": ("ACL_USER_TASK", "READ"),
     "DeleteSignatures": ("ACL_WORKFLOW", "WRITE_METADATA"),
+    **dict.fromkeys(("LiftLegalHold", "PlaceLegalHold"), ("ACL_WORKFLOW", "WRITE_METADATA")),
+    **dict.fromkeys(("ListLegalHolds", "ReadHeldHistory"), ("ACL_WORKFLOW", "READ")),
     **dict.fromkeys(("GetWfSpecCode", "ListChildWorkflows", "ReadRows", "StageRows"), ("ACL_TASK", "RUN")),
     **dict.fromkeys(("GetTaskDefSchema", "ListLimitUse"), ("ACL_TASK", "READ")),
     "PutTaskDefWithSchema": ("ACL_TASK", "WRITE_METADATA"),
@@ -69,6 +72,8 @@ WATCH_RPCS: dict[str, tuple[str, str] | None] = {
     **dict.fromkeys(("CancelWfRun", "RerunWfRun", "SetVariable", "StartWfRun"), ("ACL_WORKFLOW", "RUN")),
     **dict.fromkeys(("ReportProgress", "SettleClaims", "WatchTaskAttempt", "WorkerSession"), ("ACL_TASK", "RUN")),
 }
+# Every known caller reaches its own records with these, and no others (tests/server/people).
+PERSONAL_RPCS = {"GetPerson", "ListCases", "PutPerson", "RecordSignIn"}
 NEED_A_SECOND_PERMISSION = {"ExportSignatures"}
 GLOBAL_RESOURCES = ("ACL_PRINCIPAL", "ACL_TENANT", "ACL_QUOTA")
 SINGLE_PERMISSIONS = [
@@ -164,7 +169,7 @@ def test_permissions_are_limited_to_the_tenant(callers: Callers) -> None:
 
 def test_admin_rpcs_need_their_permissions(callers: Callers) -> None:
     """Each needs the permission for its purpose; access to files or the network of the server is for admins only."""
-    assert ADMIN_RPCS.keys() == ADMIN_TABLE.keys() - WATCH_RPCS.keys()
+    assert ADMIN_RPCS.keys() == ADMIN_TABLE.keys() - WATCH_RPCS.keys() - PERSONAL_RPCS
 
     def problems(rpc: str, needed: tuple[str, str] | None) -> list[str]:
         path = f"lhadmin.Admin/{rpc}"

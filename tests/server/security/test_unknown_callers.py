@@ -17,6 +17,7 @@ from google.protobuf.message import Message
 from littlehorse._connection.admin import admin_pb2 as admin
 from littlehorse._connection.admin import definition_owners_pb2 as owners
 from littlehorse._connection.admin import task_queue_pb2 as queues
+from littlehorse._connection.admin.people_pb2 import PersonName
 from littlehorse._web import dashboard_routes as paths
 from littlehorse._web.api.application import OPERATIONS
 from littlehorse._web.dashboard.downloads import DOWNLOADS
@@ -84,7 +85,10 @@ def test_every_rpc(secured: ServerProcess) -> None:
 
         assert {code for _, code in codes(None)} == {code for _, code in codes("anonymous")} == {"UNAUTHENTICATED"}
         answered = {rpc: code for rpc, code in codes(UNKNOWN) if code != "PERMISSION_DENIED"}
-        assert answered == dict.fromkeys(SIGN_IN_RPCS, "OK")
+        assert answered == dict.fromkeys((*SIGN_IN_RPCS, "RecordSignIn"), "OK")
+        assert not callers.call(ADMIN, "GetPerson", PersonName(name=UNKNOWN)).HasField("sign_in"), (
+            "it has left no record"
+        )
         assert callers.code(ADMIN, "SearchWfSpec") == "OK"
 
 

@@ -105,3 +105,19 @@ def test_a_body_has_one_length(api: httpx.Client) -> None:
     response = api.post(START, content=b"{}", headers=JSON | {"Content-Length": "2", "Transfer-Encoding": "chunked"})
     assert "Transfer-Encoding" in problem(response, 400)
     assert response.headers["connection"] == "close"
+
+
+@pytest.mark.parametrize(
+    ("address", "status"),
+    [
+        ("/person", 409),
+        ("/person?name=anonymous", 404),
+        (f"/person?name={'a' * 320}", 200),
+        (f"/person?name={'a' * 321}", 400),
+        ("/cases?bookmark=AA==", 400),
+    ],
+    ids=["no-caller", "no-person", "longest-name", "long-name", "padded-bookmark"],
+)
+def test_people_answer_400_only_to_what_the_document_forbids(api: httpx.Client, address: str, status: int) -> None:
+    """This server does not know who is calling."""
+    assert api.get(address).status_code == status

@@ -177,7 +177,8 @@ def test_a_wrong_value_is_no_repetition(api: httpx.Client) -> None:
 def test_a_search_finds_a_name_in_any_spelling(api: httpx.Client) -> None:
     """07/V-20"""
     run = ok(api.post(CHECKOUT, json={"customer": "O\u2019Neill", "order": ORDER}), 201)["run"]
-    assert [each["run"] for each in ok(api.get(CHECKOUT, params={"var.customer": "o'neill"}))["runs"]] == [run]
+    query = {"var.customer": "o'neill", "exact": False}
+    assert [each["run"] for each in ok(api.get(CHECKOUT, params=query))["runs"]] == [run]
 
 
 def test_a_limit_refuses_a_start(api: httpx.Client) -> None:
@@ -240,3 +241,13 @@ def test_a_start_has_options_for_its_key_and_may_carry_an_event(api: httpx.Clien
     assert ok(api.post(send, json=event | {"inputs": {"size": 1}}), 422)["pointer"].startswith("/inputs")
     assert ok(api.post(send, json=event), 201)["is_new_run"]
     assert ok(api.post(f"{send}?wait=50", json=event | {"key": 0}), 201)["run"] == "0"
+
+
+@pytest.mark.parametrize("key", ["é" * 200, "k" * 1000], ids=["wide", "longest"])
+def test_a_long_key_refuses_other_inputs(api: httpx.Client, key: str) -> None:
+    """03/E-1230: the details of the server's refusal omit the sentence that quotes the key."""
+    inputs = {"method": {"kind": "card", "number": "1"}}
+    first = ok(api.post("/workflows/pay/runs", params={"key": key}, json=inputs | {"reference": 1}), 201)
+    second = api.post("/workflows/pay/runs", params={"key": key}, json=inputs | {"reference": 2})
+    assert "with other inputs: reference. For another request" in problem(second, 422)
+    assert second.json()["run"] == first["run"]

@@ -175,12 +175,11 @@ def test_stripe_sends_a_correlated_event(api: httpx.Client) -> None:
     assert "/data/lines/0/a~1b" in problem(api.post(**from_stripe("c", "in_2", 7, data={})), 422)
 
 
-def test_a_second_event_is_not_lost_silently(api: httpx.Client, caplog: pytest.LogCaptureFixture) -> None:
-    """No Python workflow waits for this event, so its key takes one only."""
-    deliveries = (("a", 7), ("a", 7), ("a", 9), ("b", 8))
-    outcomes = [ok(api.post(**standard(id, {"type": "kept", "amount": amount}))) for id, amount in deliveries]
-    assert [each["outcome"] for each in outcomes] == ["sent", "duplicate", "duplicate", "dropped"]
-    assert "'b' of webhook shop was dropped" in caplog.text
+def test_a_second_event_is_not_lost_silently(api: httpx.Client) -> None:
+    """No Python workflow waits for this event, so its key takes one only. A provider reads only the status."""
+    outcomes = [ok(api.post(**standard("a", {"type": "kept", "amount": amount}))) for amount in (7, 7, 9)]
+    assert [each["outcome"] for each in outcomes] == ["sent", "duplicate", "duplicate"]
+    assert "takes only one event" in problem(api.post(**standard("b", {"type": "kept", "amount": 8})), 409)
     assert "other content" in problem(api.post("/events/kept", json={"key": "kept", "content": 9}), 409)
 
 

@@ -196,9 +196,9 @@ def test_composite_inputs_are_entered_as_json(browser: Browser, shop: Client) ->
     address = variables["address"].struct.struct.fields
     assert (address["street"].value.str, address["number"].value.int) == ("Main Street", 5)
     refused = submit(browser, "RunWf", {"wfSpecName": name}, texts={"names": "[1]"})
-    assert "“names”: $[0] is not text" in refused.json["message"]
+    assert "“Names”: $[0] is not text" in refused.json["message"]
     missing = submit(browser, "RunWf", {"wfSpecName": name}, texts={})
-    assert missing.json["message"] == "“names” is needed."
+    assert missing.json["message"] == "“Names” is needed."
 
 
 def test_another_run_gets_the_whole_input(browser: Browser, shop: Client) -> None:

@@ -202,11 +202,11 @@ def test_rare_runs_are_searched_in_steps(
 def test_a_run_is_started_by_its_form(open_page: Callable[..., Any], shop: Client) -> None:
     """Invalid input is reported before a request is sent; then the new run opens."""
     page = open_page("workflow?name=order")
-    page.get_by_label("order-id").fill("order-9")
+    page.get_by_label("Order ID").fill("order-9")
     page.get_by_label("item").fill("cocoa")
     page.get_by_label("amount").fill("many")
     page.get_by_role("button", name="Start", exact=True).click()
-    page.get_by_text("“amount”: write it with a decimal point").wait_for()
+    page.get_by_text("“Amount”: write it with a decimal point").wait_for()
     page.get_by_label("amount").fill("4.5")
     page.get_by_role("button", name="Start", exact=True).click()
     page.get_by_role("heading", name=re.compile("^Completed in")).wait_for()
@@ -219,7 +219,7 @@ def test_another_run_is_started_with_the_same_input(open_page: Callable[..., Any
     """The form has the input of the run, which can be changed; variables that steps have computed are omitted."""
     page = open_page("run?id=order-4712")
     page.get_by_role("link", name="Start another run with the same input").click()
-    assert page.get_by_label("order-id").input_value() == "order-4712"
+    assert page.get_by_label("Order ID").input_value() == "order-4712"
     assert page.get_by_label("quantity").input_value() == "2"
     assert page.get_by_label("reservation").input_value() == ""
     page.get_by_label("quantity").fill("1")

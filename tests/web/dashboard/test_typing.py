@@ -55,6 +55,13 @@ def task(shop: Client) -> UserTaskRunId:
     return listed[0].id
 
 
+def unfold(page: Any) -> None:
+    """Opens everything that hides a field."""
+    folded = page.locator("main details:not([open]):has(.field) > summary")
+    while folded.count():
+        folded.first.click()
+
+
 def type_everywhere(page: Any) -> int:
     """Types 200 characters into every field of the page, with a reload in the middle; returns the number of fields.
 
@@ -65,14 +72,14 @@ def type_everywhere(page: Any) -> int:
     fields.first.wait_for()
     url = page.url
     for half in (1, 2):
-        for detail in page.locator("main details:not([open]):has(.field) > summary").all():
-            detail.click()
-        # Input may reveal further fields.
+        unfold(page)
+        # Input may reveal further fields, also folded ones.
         for index in itertools.takewhile(lambda index: index < fields.count(), itertools.count()):
             field = fields.nth(index)
             field.press("Control+End")
             page.keyboard.type(HALF)
             assert page.evaluate("document.activeElement.id") == field.get_attribute("id")
+            unfold(page)
         for choice in choices.all():
             choice.check()
             choice.focus()
@@ -101,22 +108,20 @@ def test_user_task_takes_every_letter(open_page: Callable[..., Any], task: UserT
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_start_form_takes_every_letter(open_page: Callable[..., Any], shop: Client) -> None:
-    """All types of inputs, also optional and composite ones, and the schedule with its id, zone and replacement."""
+    """All types of inputs, also optional and composite ones, and the id, zone, dates and replacement of a schedule."""
     name = shop.name("inputs")
     create_workflow_spec(Workflow(name, every_input), shop.config)
     page = open_page(f"workflow?name={name}")
-    for detail in page.locator("main details:has(.field) > summary").all():
-        if detail.locator("..").get_attribute("open") is None:
-            detail.click()
+    unfold(page)
     for add in page.locator("main form").get_by_role("button", name="Add").all():
         add.click()  # an item of the array, and a key and a value of the map
     files = page.locator("main input[type='file']").count()  # bytes are uploaded, not typed
-    assert (files, type_everywhere(page) + files) == (1, len(INPUT_TYPES) + 4 + 4)
+    assert (files, type_everywhere(page) + files) == (1, len(INPUT_TYPES) + 4 + 6)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("address", "fields"), [("events", 2), ("run?id=back-4714", 1), ("inbox", 2), ("notifications", 6)]
+    ("address", "fields"), [("events", 2), ("run?id=back-4714", 1), ("inbox", 2), ("notifications", 9)]
 )
 @pytest.mark.timeout(600)
 def test_other_forms_take_every_letter(open_page: Callable[..., Any], address: str, fields: int) -> None:
@@ -208,6 +213,21 @@ def test_every_form_has_a_draft(open_page: Callable[..., Any], address: str, lab
     page.reload()
     field.wait_for()
     assert field.input_value() == "Half a thought"
+
+
+def test_a_draft_is_not_folded_away(open_page: Callable[..., Any]) -> None:
+    """The form would send it unseen. A field also stays open when its text is deleted."""
+    page = open_page("notifications")
+    page.get_by_label("E-mail addresses or a URL").fill("ann@example.com")
+    unfold(page)
+    field = page.get_by_label("Client id")
+    field.fill("mailer")
+    page.reload()
+    page.get_by_label("SMTP server").wait_for()
+    assert (field.input_value(), field.is_visible()) == ("mailer", True)
+    field.fill("")
+    page.keyboard.type("other")
+    assert (field.input_value(), field.is_visible()) == ("other", True)
 
 
 @pytest.mark.slow

@@ -66,13 +66,32 @@ def test_visible_copies_of_a_masked_variable_are_refused(copy: Copy, place: str)
         assert not config.stub().SearchWfSpec(SearchWfSpecRequest(name="pays")).results
 
 
-def test_the_workers_of_a_deployed_copy_still_start(caplog: pytest.LogCaptureFixture) -> None:
+def showing(clerk: str) -> Workflow:
+    """Returns a workflow that shows a masked value, and has each kind of step that the server completes."""
+
+    def steps(thread: WorkflowThread) -> None:
+        thread.throw_event("paid", thread.declare_str("card").masked())
+        thread.execute("thank")
+        thread.assign_user_task("check", clerk)
+        thread.run_wf("child", {})
+
+    return Workflow("shows", steps)
+
+
+def test_a_deployed_copy_lets_its_workers_start_but_no_edit_keep_it(caplog: pytest.LogCaptureFixture) -> None:
     """01/MSK-3: the RPC accepts it."""
-    workflow = Workflow("shows", lambda thread: thread.throw_event("paid", thread.declare_str("card").masked()))
+
+    def thank() -> None: ...
+
     with LHConfig() as config:
         create_workflow_event_def("paid", VariableType.STR, config)
-        config.stub().PutWfSpec(workflow.compile())
-        create_workflow_spec(workflow, config)
+        create_task_def(thank, "thank", config)
+        config.stub().PutUserTaskDef(PutUserTaskDefRequest(name="check"))
+        create_workflow_spec(Workflow("child", lambda thread: None), config)
+        config.stub().PutWfSpec(showing("ada").compile())
+        create_workflow_spec(showing("ada"), config)
+        with pytest.raises(ValueError, match="the masked variable card is shown"):
+            create_workflow_spec(showing("bob"), config)
     place = "the event of step 1-throw-paid-THROW_EVENT"
     assert caplog.messages == [f"Workflow shows: the value of the masked variable card is shown in {place}"]
 

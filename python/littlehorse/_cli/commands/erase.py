@@ -14,7 +14,7 @@ from itertools import accumulate
 from google.protobuf.empty_pb2 import Empty
 
 from littlehorse._cli.access.connection import Connection
-from littlehorse._cli.display.erasure import SIGNED, PersonalData, erasure_result
+from littlehorse._cli.display.erasure import HELD, SIGNED, PersonalData, erasure_result
 from littlehorse._cli.display.output import CommandResult
 from littlehorse._cli.errors import CliError
 from littlehorse._cli.lookup import find
@@ -32,10 +32,14 @@ from littlehorse._connection.admin.admin_pb2 import (
 from littlehorse._connection.reads import all_results
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations.delete import delete_correlated_events
+from littlehorse._operations.holds import list_holds
 from littlehorse._operations.schedules import delete as delete_schedule
+from littlehorse._runs.story.run_data import list_node_runs
 from littlehorse._text.run_ids import is_signature_record, run_id_of, run_name
 from littlehorse._values.readers.durations import second_text
 from littlehorse.model import (
+    COMPLETED,
+    EXCEPTION,
     CorrelatedEventId,
     ExternalEventDefId,
     LHStatus,
@@ -60,7 +64,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.description = (
         "Delete every run in which a variable has or had a value, in all workflows of the tenant, whatever its "
         "status: with its child runs, events, user tasks and changes, and with the schedules that would start more of "
-        "them. Signed cases stay, and so does a child for which another open run waits. An input or field of "
+        "them. Signed and held cases stay, and so does a child that another open run still needs. An input or field of "
         "that name counts too, unless the run has another value under the name. Other objects that contain the value "
         "are listed. The readers of the change feed get a notice. This cannot be undone: try it with --dry-run first."
     )
@@ -126,12 +130,14 @@ def _find(connection: Connection, first: FindWfRunsByValueRequest) -> FindWfRuns
 
 
 def _spare(connection: Connection, left: FindWfRunsByValueResponse, found: PersonalData, overrides: bool) -> None:
-    """Takes the runs that must stay out of a search (07/E-8160, E-8161)."""
+    """Takes the runs that must stay out of a search (07/E-8160, E-8161, E-8171)."""
     runs = {run_name(id): id for id in left.wf_runs}
     reasons = {} if overrides else dict.fromkeys(left.signed_roots, SIGNED)
     for name, id in runs.items():
-        if run_name(id.parent_wf_run_id) not in runs and _is_awaited(connection, id):
+        if run_name(id.parent_wf_run_id) not in runs and _is_needed(connection, id):
             reasons[name] = f"the open run {run_name(id.parent_wf_run_id)} would fail without it"
+    held = {hold.wf_run_id.id for hold in list_holds(connection.call)}
+    reasons |= dict.fromkeys(held, HELD)
     found.kept = {}
     left.ClearField("wf_runs")
     for name, id in runs.items():
@@ -143,16 +149,26 @@ def _spare(connection: Connection, left: FindWfRunsByValueResponse, found: Perso
         found.kept_keys.update(map(_event_name, left.correlated_events))
         left.ClearField("correlated_events")
     if overrides:
-        found.signed_roots.update(left.signed_roots)
+        found.signed_roots.update(set(left.signed_roots) - held)
 
 
-def _is_awaited(connection: Connection, id: WfRunId) -> bool:
-    """Returns whether a run is open, and an open run has started it as its child."""
+def _is_needed(connection: Connection, id: WfRunId) -> bool:
+    """Returns whether a run has a parent that is open or waits for a rescue, and that may still need its outcome."""
     if not id.HasField("parent_wf_run_id") or is_signature_record(id):
         return False
     run, parent = (find(connection, RPC.GetWfRun, it) for it in (id, id.parent_wf_run_id))
-    are_open = all(it is not None and not it.HasField("end_time") for it in (run, parent))
-    return run is not None and are_open and run.HasField("parent_trigger")
+    if run is None or parent is None or not run.HasField("parent_trigger") or parent.status in (COMPLETED, EXCEPTION):
+        return False
+    # A rescue of the parent continues a child that has failed, even if the parent has caught that failure.
+    if run.status not in (COMPLETED, EXCEPTION):
+        return True
+    nodes = list_node_runs(connection.call, parent.id)
+    if waits := [node for node in nodes if node.wait_for_child_wf.child_wf_run_id == id]:
+        return any(not node.HasField("end_time") for node in waits)
+    wf_spec = find(connection, RPC.GetWfSpec, parent.wf_spec_id) or WfSpec()
+    declared = (node for thread in wf_spec.thread_specs.values() for node in thread.nodes.values())
+    is_started = any(node.run_child_wf.child_wf_run_id == id for node in nodes)
+    return is_started and any(node.HasField("wait_for_child_wf") for node in declared)
 
 
 def _delete(
@@ -177,11 +193,12 @@ def _delete(
         events.append(event)
     runs = list({run_name(id): id for id in left.wf_runs}.values())
     # There is always one call, because the server may have other records with the value.
-    for start in range(0, max(len(runs), len(events), 1), RUNS_AT_ONCE):
+    for start in range(0, max(len(runs), len(events), len(left.schedules), 1), RUNS_AT_ONCE):
         part = slice(start, start + RUNS_AT_ONCE)
         request = EraseWfRunsRequest(
             wf_runs=runs[part],
             correlated_events=events[part],
+            schedules=left.schedules[part],
             variable=search.variable,
             value=search.value,
             overrides_signatures=overrides,

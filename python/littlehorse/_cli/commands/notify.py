@@ -21,9 +21,10 @@ from littlehorse._connection.admin.admin_pb2 import (
     PutNotificationChannelRequest,
     TestNotificationChannelRequest,
 )
+from littlehorse._connection.admin.people_pb2 import MailOAuth
 from littlehorse._connection.rpc_table import RPC
 
-TOPICS = ("failures", "queues", "waits", "schedules", "servers")
+TOPICS = ("failures", "queues", "waits", "forms", "schedules", "servers", "people")
 FORMATS = ("slack", "teams", "discord", "google-chat", "pagerduty", "json")
 # Longer than the server waits for a slow receiver.
 TRIAL_SECONDS = 120.0
@@ -43,12 +44,19 @@ def add_put_channel_arguments(put: argparse.ArgumentParser) -> None:
             "password"
         ),
     )
+    put.add_argument(
+        "--oauth-token-url", metavar="URL", help="sign in at the SMTP server with tokens from here, not with a password"
+    )
+    put.add_argument(
+        "--oauth-client", metavar="ID[:SECRET]", help="the client that gets these tokens; lh asks for the secret"
+    )
+    put.add_argument("--oauth-scope", metavar="SCOPE", help="their scope (default: that of Microsoft 365, or none)")
     put.add_argument("--sender", default="", metavar="ADDRESS", help="sender of the e-mails (default: the SMTP user)")
     put.add_argument(
         "--about",
         default="",
         metavar="TOPICS",
-        help=f"only these topics, separated by commas: {', '.join(TOPICS)} (default: all)",
+        help=f"only these topics, separated by commas: {', '.join(TOPICS)} (default: all but people)",
     )
     put.add_argument("--quiet", default="", metavar="HH:MM-HH:MM", help="hold messages back during these hours")
     put.add_argument("--zone", metavar="ZONE", help="time zone, such as Europe/Berlin (default: that of this machine)")
@@ -74,10 +82,12 @@ def add_delete_channel_arguments(delete: argparse.ArgumentParser) -> None:
 
 def put_channel(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls PutNotificationChannel."""
+    oauth = _oauth(arguments)
     request = PutNotificationChannelRequest(
         name=arguments.name,
         target=arguments.target,
-        smtp=_with_password(arguments.smtp),
+        smtp=_with_password(arguments.smtp) if oauth is None else arguments.smtp,
+        oauth=oauth,
         sender=arguments.sender,
         topics=[topic.strip() for topic in arguments.about.split(",") if topic.strip()],
         quiet_hours=arguments.quiet,
@@ -137,13 +147,27 @@ def _with_password(url: str) -> str:
     user, at, host = url.rpartition("@")
     if not at or ":" in user.partition("://")[2]:
         return url
-    try:
-        password = getpass.getpass(f"Password of {user.partition('://')[2]} at {host}: ")
-    except (EOFError, OSError) as error:
-        raise CliError(
-            "The password of the SMTP user is missing: add it after a colon, or enter it at the prompt.", exit_code=2
-        ) from error
+    password = _ask(f"Password of {user.partition('://')[2]} at {host}: ", "The password of the SMTP user")
     return f"{user}:{quote(password, safe='')}@{host}"
+
+
+def _oauth(arguments: argparse.Namespace) -> MailOAuth | None:
+    """Returns the settings for OAuth, if there are any. Asks for the secret, unless it follows the client's id."""
+    url, client, scope = arguments.oauth_token_url, arguments.oauth_client, arguments.oauth_scope
+    if not (url or client or scope):
+        return None
+    if not (url and client):
+        raise CliError("OAuth needs both --oauth-token-url and --oauth-client.", exit_code=2)
+    id, _, secret = client.partition(":")
+    secret = secret or _ask(f"Secret of the client {id}: ", "The secret of the client")
+    return MailOAuth(token_url=url, client_id=id, client_secret=secret, scope=scope)
+
+
+def _ask(prompt: str, noun: str) -> str:
+    try:
+        return getpass.getpass(prompt)
+    except (EOFError, OSError) as error:
+        raise CliError(f"{noun} is missing: add it after a colon, or enter it at the prompt.", exit_code=2) from error
 
 
 def _local_zone() -> str:

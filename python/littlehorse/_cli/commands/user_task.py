@@ -126,7 +126,7 @@ def complete(connection: Connection, arguments: argparse.Namespace) -> CommandRe
         name = "/".join(arguments.id)
         raise CliError(f"User task {name} was cancelled, so the server did not accept this answer.")
     # Another user may have completed the task between two of these calls.
-    has_mine = current.user_id == arguments.user and has_answers(current, results)
+    has_mine = current.user_id == forms.answering_user(found, arguments.user) and has_answers(current, results)
     is_accepted = found.task.status != DONE and has_mine
     return _result(current, "" if is_accepted else _too_late(current))
 

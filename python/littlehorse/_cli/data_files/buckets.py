@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import time
+from collections import Counter
 from pathlib import Path
 
 from littlehorse._cli.data_files.archive import backup_table
@@ -32,7 +33,7 @@ def show(address: str) -> CommandResult:
     from littlehorse._server.backup.repository import Repository
     from littlehorse._server.errors import CopyError
 
-    backups, problems = [], []
+    backups, problems, by_key = [], [], Counter[str | None]()
     with explaining_copy_errors():
         repository = Repository(Bucket(address))
         names, moments = repository.names(), describe_moments(address)
@@ -43,8 +44,10 @@ def show(address: str) -> CommandResult:
             problems.append(str(error))
             continue
         location = repository.address_of(name)
+        by_key[it.key] += 1
         backups.append(StoredBackup(directory=location, created_ms=it.created_ms, kept_until_ms=it.kept_until_ms))
-    note = "\n".join([*problems, *([f"The archive covers the time {moments}."] if moments else [])])
+    keys = [f"Key {key} is needed for {count} of the backups." for key, count in by_key.items() if key]
+    note = "\n".join([*problems, *keys, *([f"The archive covers the time {moments}."] if moments else [])])
     if not names and not moments:
         note = f"{address} has no complete backup."
     backups = newest_first(backups, lambda backup: backup.created_ms)

@@ -8,10 +8,12 @@ from littlehorse._cli.errors import CliError
 
 @contextmanager
 def explaining_copy_errors() -> Iterator[None]:
-    """Converts a CopyError of the server package to CliError."""
+    """Provides the keys for a server's files, and converts a CopyError of the server package to CliError."""
     from littlehorse._server.errors import CopyError
+    from littlehorse._server.storage.key_source import use_keys_of_environment
 
     try:
+        use_keys_of_environment()
         yield
     except CopyError as error:
         raise CliError(str(error)) from error

@@ -40,6 +40,7 @@ def recover(_connection: Connection, arguments: argparse.Namespace) -> CommandRe
     """Makes the server independent, after a confirmation at the terminal or with --yes."""
     from littlehorse._server.cluster import unsafe_recovery
     from littlehorse._server.errors import CopyError
+    from littlehorse._server.storage.key_source import use_keys_of_environment
 
     data_dir: Path = arguments.data_dir
     if not arguments.unsafe:
@@ -48,6 +49,7 @@ def recover(_connection: Connection, arguments: argparse.Namespace) -> CommandRe
             "otherwise repeat the command with --unsafe."
         )
     try:
+        use_keys_of_environment()
         survivor = unsafe_recovery.inspect(data_dir)
         ends = "\n".join(f"  shard {name}: term {term}, entry {index}" for name, term, index in survivor.ends)
         print(CONSEQUENCES.format(data_dir=data_dir, server=survivor.server, ends=ends), file=sys.stderr)

@@ -19,8 +19,8 @@ CONSEQUENCES = """
 What these shards did after those times is lost. The other shards keep everything.
   - Runs that began there later are gone, with their child runs. The other runs repeat their later steps, so tasks may
     be executed again. First stop workers that still try to report tasks of that time.
-  - Later events, answers to user tasks, changes of runs and schedules, and erasures must be sent again. A correlated
-    event that was deleted after its first use may reach another run.
+  - Later events, answers to user tasks, and changes of runs and schedules must be sent again. A correlated event that
+    was deleted after its first use may reach another run. This server repeats the erasures once the shards work.
   - Limits count the repeated tasks and runs, but these do not wait again: a limit can be exceeded until they end.
   - Readers of the change feed that have seen later changes get an error, and must choose a new position."""
 

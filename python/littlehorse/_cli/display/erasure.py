@@ -18,6 +18,7 @@ from littlehorse._values.readers.timestamps import from_milliseconds
 # Rows of the table of mentions. A short value can be in most runs.
 MENTIONS_SHOWN = 50
 SIGNED = "its case has signatures whose retention has not ended"
+HELD = "its case is under a legal hold"
 
 
 @dataclass(slots=True)
@@ -91,8 +92,11 @@ def erasure_result(
         for it in backups.backups
     ]
     lines = [*_outcome(found, is_dry_run), *_cases(found, is_dry_run)]
+    errors = dict.fromkeys(it.erasure_error for it in backups.backups if it.erasure_error)
+    lines += [f"A restore would bring the data back, because {error}. The server keeps trying." for error in errors]
     lines += _copies(found, value, bool(backups.backups), webhooks, is_dry_run)
-    return CommandResult(message, tables, "\n".join(lines), exit_code=int(bool(found.kept) and not is_dry_run))
+    is_incomplete = bool(found.kept or errors) and not is_dry_run
+    return CommandResult(message, tables, "\n".join(lines), exit_code=int(is_incomplete))
 
 
 def _event_first(name: str) -> str:
@@ -135,7 +139,9 @@ def _cases(found: PersonalData, is_dry_run: bool) -> list[str]:
     lines = []
     if SIGNED in found.kept.values():
         lines.append("A signed case stays until its retention ends. --override-signatures deletes it now.")
-    if set(found.kept.values()) - {SIGNED}:
+    if HELD in found.kept.values():
+        lines.append("No override deletes a held case. `lh holds list` says who has placed the hold, and why.")
+    if set(found.kept.values()) - {SIGNED, HELD}:
         lines.append("Repeat the command when the waiting runs have ended, or delete them too with --run ID.")
     if found.kept_keys:
         lines.append(f"These keys stay as long as the kept runs: {', '.join(sorted(found.kept_keys))}.")
@@ -150,7 +156,8 @@ def _copies(found: PersonalData, value: str, has_backups: bool, webhooks: Sequen
     lines = []
     if has_backups:
         lines.append(
-            "These backups still contain what the server stored when they were made, until you delete them. Backups "
+            "These backups still contain what the server stored when they were made, until you delete them. A "
+            "restore repeats the erasure from the folder lh-erasures in their place, so copy that with them. Backups "
             "that were moved or made by another server are not listed."
         )
     if webhooks:

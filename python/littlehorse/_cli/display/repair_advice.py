@@ -2,21 +2,31 @@
 
 from __future__ import annotations
 
-from littlehorse._connection.admin.admin_pb2 import WfRunHistory
+from littlehorse._connection.admin.admin_pb2 import RescuePlan, WfRunHistory
 from littlehorse._connection.admin.workflow_activation_pb2 import ReplayStatus
+from littlehorse._definitions.missing_results import MissingResult
 from littlehorse._operations.rescue.execution import staying_runs
 from littlehorse._operations.rescue.requests import plan_in, replayed_runs
 from littlehorse._runs.replays import AWAITS_WORKER
+from littlehorse._text.run_ids import run_name
 
 
-def repair_advice(run: str, history: WfRunHistory, *, has_failed: bool, is_python: bool) -> str:
+def repair_advice(
+    run: str,
+    history: WfRunHistory,
+    *,
+    has_failed: bool,
+    is_python: bool,
+    is_of_cleanup: bool = False,
+    missing: MissingResult | None = None,
+) -> str:
     """Returns the advice for a run. If a plain rescue would be refused, the advice also gives the reason.
 
-    `has_failed` says whether the status of the run is ERROR.
+    `has_failed` says whether the status of the run is ERROR, and `missing` is the skipped result that has caused that.
     """
     if history.replay.number and history.replay.state == ReplayStatus.PENDING and not history.replay.is_dry:
         return AWAITS_WORKER
-    plan = plan_in(history)
+    plan = plan_in(history, is_of_cleanup=is_of_cleanup)
     if plan is None:
         return f"After you have fixed the cause: lh runs rescue {run}" if has_failed else ""
     if plan.reason == plan.TAKEN_OVER:
@@ -30,6 +40,10 @@ def repair_advice(run: str, history: WfRunHistory, *, has_failed: bool, is_pytho
     if plan.refusal:
         lines.append(plan.refusal)
     is_forced = history.HasField("forced_rescue")
+    if is_of_cleanup and plan.refusal:  # it can neither be rerun nor migrate (03/E-8002)
+        if is_forced:
+            lines.append(f"After you have fixed the cause: lh runs rescue {run} --force")
+        return "\n".join([*lines, f"To give the cleanup up: lh runs cancel {run} --force"])
     # The id of a child run begins with the id of its root run and an underscore. The advice is to rerun the root.
     rerun = f"lh runs rerun {run.partition('_')[0]} --from STEP"
     if plan.refusal and not is_forced:
@@ -44,6 +58,8 @@ def repair_advice(run: str, history: WfRunHistory, *, has_failed: bool, is_pytho
     if history.forced_rescue.later_steps or history.rescue.later_steps:
         lines.append(f"If earlier steps were undone: {rerun}")
     command = f"lh runs rescue {run} --force" if is_forced else f"lh runs rescue {run}"
+    if missing is not None:
+        return "\n".join([*lines, *_skip_advice(missing, plan, command, rerun)])
     # `versions` is a text that names the version of the run and the latest version. It is empty if no choice is needed.
     if versions := staying_runs(plan_in(history, force=True) or plan):
         lines.append(f"{versions} To rescue it with its own version: {command}")
@@ -53,3 +69,14 @@ def repair_advice(run: str, history: WfRunHistory, *, has_failed: bool, is_pytho
     else:
         lines.append(f"After you have fixed the cause: {command}")
     return "\n".join(lines)
+
+
+def _skip_advice(missing: MissingResult, plan: RescuePlan, rescue: str, rerun: str) -> list[str]:
+    """Returns the advice for a run that lacks the result of a skipped step. `rescue` and `rerun` are commands."""
+    if missing.remedy == "rerun":
+        return [f"To execute the skipped step: {rerun}"]
+    if missing.remedy == "correction":
+        correction = f"lh variables set {run_name(plan.origin_wf_run_id)} {missing.variable} VALUE"
+        return [f"To give the variable a value: {correction}", f"After that: {rescue}"]
+    supplying = [f"To supply its result instead: {rescue} --result VALUE"] if plan.task_def else []
+    return [f"To retry the skipped step: {rescue}", *supplying]

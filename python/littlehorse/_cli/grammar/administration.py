@@ -149,6 +149,8 @@ _SERVERS = (
         Verb("restore", "create a data directory from a backup", "/backups/monday lh-data",
              code=Code("backup", "restore", declare="add_restore_arguments")),
     )),
+    Verb("encryption", "show each server's key, and whether readable data is left",
+         code=Code("encryption", "status")),
     Verb("doctor", "verify the files of a stopped server", "lh-data"),
     Noun("webhooks", "send the changes of the tenant to a URL", (
         Verb("put", "send signed changes to a URL", "warehouse https://example.com/changes",
@@ -170,8 +172,8 @@ _SERVERS = (
              code=Code("notify", "delete_channel", declare="add_delete_channel_arguments")),
     ), details=(
         "Send each new problem once, with a link to the page of the dashboard that shows it: a new cause of failures, "
-        "a queue that no worker serves, an unusually long wait, a schedule that has not started a run, a full disk or "
-        "a silent server."
+        "a queue that no worker serves, an unusually long wait, a form that no person can answer, a schedule that has "
+        "not started a run, a full disk or a silent server. With `--about people`, staff are told about their forms."
     )),
 )
 

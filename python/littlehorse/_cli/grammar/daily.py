@@ -36,6 +36,8 @@ _RUNS = Noun("runs", "start, inspect, stop and correct runs of workflows", (
          code=Code("runs.diff", "diff", declare="add_arguments")),
     Verb("migrate", "move open runs to another version: one first, then the others", "order --from 0.0",
          code=Code("many_runs.migrate", "migrate", declare="add_arguments")),
+    Verb("export", "write a case with its documents and signatures to a ZIP archive", "order-1",
+         code=Code("runs.cases", "export", declare="add_export_arguments")),
     Verb("delete", "delete a run in any status, with everything that belongs to it", "order-1",
          code=Code("control", "delete_wf_run", declare="add_delete_wf_run_arguments"), alias="delete wf-run"),
     Verb("get", "show the status and the result of a run", "order-1 --output json",
@@ -110,9 +112,34 @@ _USER_TASKS = Noun("user-tasks", "find, assign and complete work for people", (
          code=Code("user_task", "comment", declare="add_comment_arguments")),
 ))
 
+_PEOPLE = Noun("people", "choose how people are told about forms, and name deputies", (
+    Verb("put", "change an address, the choice of messages, or an absence", "ann --deputy bob --away-until 2027-08-31",
+         code=Code("people", "put", declare="add_put_arguments")),
+    Verb("get", "show your own settings, or those of another person", "ann",
+         code=Code("people", "get", declare="add_get_arguments")),
+    Verb("list", "list everybody with their addresses, absences and latest errors",
+         code=Code("people", "list_people")),
+    Verb("delete", "forget a person who has left", "ann",
+         code=Code("people", "delete", declare="add_delete_arguments")),
+))
+
+_CASES = Noun("cases", "follow the runs that you have started", (
+    Verb("list", "show where your cases stand, and who has them",
+         code=Code("people", "list_cases", declare="add_cases_arguments")),
+))
+
 _SIGNATURES = Noun("signatures", "export who has signed which values, for auditors", (
     Verb("export", "print the signatures of a run or a period as CSV or JSON", "--earliest 30d",
          code=Code("runs.signatures", "export", declare="add_arguments")),
+))
+
+_HOLDS = Noun("holds", "keep cases from every deletion with legal holds", (
+    Verb("place", "keep a run and its whole tree from retention, deletion and erasure", "order-1 --reason lawsuit",
+         code=Code("runs.cases", "place", declare="add_place_arguments")),
+    Verb("lift", "end a legal hold", "order-1 --reason settled",
+         code=Code("runs.cases", "lift", declare="add_lift_arguments")),
+    Verb("list", "list the holds in force, or all holds of one case", "order-1",
+         code=Code("runs.cases", "list_all", declare="add_list_arguments")),
 ))
 
 _EVENTS = Noun("events", "send events to runs, and find them", (
@@ -232,11 +259,13 @@ GROUPS: dict[str, tuple[Noun | Verb, ...]] = {
     ),
     "Runs": (
         _RUNS, _STEPS, _VARIABLES, _TASKS, _USER_TASKS, _SIGNATURES, _EVENTS, _CORRELATED_EVENTS, _WORKFLOW_EVENTS,
+        _PEOPLE, _CASES,
         _SCHEDULES,
     ),
     "Many runs": (
         _REPAIRS,
         _BULK_JOBS,
+        _HOLDS,
         Verb("erase", "delete everything that is stored about a person", "--where customer=4711 --dry-run",
              code=Code("erase", "erase", declare="add_arguments")),
         Verb("changes", "print the changes of the tenant as lines of JSON", "--from oldest --follow",

@@ -80,3 +80,10 @@ def has_audience(claims: Claims, audiences: Sequence[str]) -> bool:
 def is_time(value: Any) -> TypeGuard[float]:
     """Returns whether a claim is a plausible time."""
     return isinstance(value, int | float) and 0 <= value < TIME_MAX
+
+
+def email_of(claims: Claims) -> str:
+    """Returns the e-mail address in a token; empty if there is none, or if the provider has not verified it."""
+    email = claims.get("email")
+    is_refuted = claims.get("email_verified") in (False, "false")
+    return email if isinstance(email, str) and email.isascii() and not is_refuted else ""

@@ -91,7 +91,7 @@ def _check_on_server(call: Call, request: RerunWfRunRequest) -> None:
 
 
 def _check_arguments(call: Call, request: RerunWfRunRequest) -> list[str]:
-    """Returns warnings about steps that may keep old values. Raises OperationRefused if a step surely would."""
+    """Returns warnings about steps that may keep old values. Raises OperationRefused for them unless it is forced."""
     found: list[OldArgument] = []
     with ignoring(*ABSENT_CODES):
         found = _old_arguments(call, request) if request.variables else []

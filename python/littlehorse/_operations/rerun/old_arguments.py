@@ -63,7 +63,7 @@ def old_arguments(
 def refusal_of(found: Iterable[OldArgument]) -> str:
     """Returns why a rerun needs force; empty if it does not."""
     advice = "Rerun from an earlier step, start a new run, or force the rerun."
-    return next((f"{it.sentence()}. {advice}" for it in found if it.is_certain), "")
+    return next((f"{it.sentence()}. {advice}" for it in found), "")
 
 
 def _repeated_as_recorded(nodes: list[NodeRun], first: NodeRun) -> Iterator[NodeRun]:

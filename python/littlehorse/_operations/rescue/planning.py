@@ -21,14 +21,19 @@ from littlehorse._connection.admin.admin_pb2 import (
 )
 from littlehorse._connection.reads import UNIMPLEMENTED, Call, if_permitted, ignoring
 from littlehorse._connection.rpc_table import RPC
+from littlehorse._definitions.spec_extensions import RAISE
 from littlehorse._operations.rescue.requests import (
     planned_request,
     refusal_of_request,
     refusal_of_result,
     rescue_plan,
 )
+from littlehorse._runs.story.outcome import cancellation_of
+from littlehorse._runs.story.run_data import fetch_history, fetch_missing_result
+from littlehorse._text.definition_names import folded_name
 from littlehorse._text.run_ids import run_name
 from littlehorse.model import (
+    EXCEPTION,
     FAILURE_HANDLER,
     INTERRUPT,
     RescueThreadRunRequest,
@@ -39,6 +44,11 @@ from littlehorse.model import (
 )
 
 Skip = Literal["origin", "own"]
+
+_NOTHING_TO_SKIP = (
+    "The error is in the workflow's own code, so there is no step to skip. Correct the cause and rescue the run, "
+    "with the latest version if you have deployed a fix."
+)
 
 ResultWriter = Callable[[RescuePlan, TypeDefinition], VariableValue]
 """Converts what an operator has given to the declared result of the task that has failed."""
@@ -98,6 +108,10 @@ def plan(call: Call, id: WfRunId, options: Options) -> Plan:
     if options.skip is not None and not failure.node_name and _has_failed_handlers(call, id):
         refusal = f"Run {run_name(id)} has no failed step to skip. To give up its failed handlers, dismiss them."
         return replace(planned, refusal=refusal)
+    if options.skip is None and options.result is None and not options.thread and _has_corrected_result(call, failure):
+        return replace(planned, request=planned_request(failure, skips=True))
+    if not (failure.node_name or planned.refusal or options.thread) and (refusal := _refusal_of_exception(call, id)):
+        return replace(planned, refusal=refusal)
     if planned.refusal and _names_own_thread(options) and _is_handler(call, id, options.thread):
         return replace(planned, refusal="")
     return planned
@@ -114,6 +128,10 @@ def decide(id: WfRunId, failure: RescuePlan, options: Options) -> Plan:
     may_force = failure.reason == RescuePlan.LATER_STEPS or not options.forces_only_later_steps
     # The server itself refuses a Python workflow that cannot be forced.
     refusal = "" if options.force and may_force else refusal_of_request(failure, request)
+    # The skip of a refused `continue_as_new` repeats it (03/E-1167).
+    is_own_error = failure.has_nothing_to_skip and failure.node_name == RAISE
+    if is_own_error and request == planned_request(failure, skips=True) and not options.migrate:
+        refusal = refusal or _NOTHING_TO_SKIP  # 03/E-8280
     is_unrelated = _names_own_thread(options) and options.skip is None
     return Plan(id, options, RescuePlan() if is_unrelated else failure, request, refusal)
 
@@ -131,6 +149,30 @@ def _has_failed_handlers(call: Call, id: WfRunId) -> bool:
     with ignoring(UNIMPLEMENTED):
         return bool(call(RPC.GetWfRunHistory, id).failed_handlers)
     return False
+
+
+def _has_corrected_result(call: Call, failure: RescuePlan) -> bool:
+    """Returns whether a run has failed for lack of a skipped task's variable, which was corrected since (03/E-7505).
+
+    The task then stays skipped, because a retry would have its effect and overwrite the correction.
+    """
+    if not (failure.has_nothing_to_skip and failure.task_def):
+        return False
+    run: WfRun = call(RPC.GetWfRun, failure.origin_wf_run_id)
+    corrections = fetch_history(call, run.id).corrections
+    names = (it.name for it in corrections if it.time.ToNanoseconds() >= run.end_time.ToNanoseconds())
+    missing = fetch_missing_result(call, run.id)
+    return missing is not None and folded_name(missing.variable) in map(folded_name, names)
+
+
+def _refusal_of_exception(call: Call, id: WfRunId) -> str:
+    """Returns what to do instead of a rescue if a run has ended with a business exception or a cancellation."""
+    run: WfRun = call(RPC.GetWfRun, id)
+    if run.status != EXCEPTION:
+        return ""
+    cancellation = cancellation_of(run)
+    end = "has ended with a business exception" if cancellation is None else f"was {cancellation.name}"
+    return f"Run {run_name(id)} {end}, so it cannot be rescued. Start a rerun from one of its steps instead."
 
 
 def _is_handler(call: Call, id: WfRunId, thread: int) -> bool:

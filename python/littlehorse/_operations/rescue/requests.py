@@ -37,7 +37,9 @@ def rescue_plan(call: Call, wf_run_id: WfRunId, *, force: bool = False, migrate:
     """Returns how a run is rescued, or why it must not be (03/E-1200). A LittleHorse server gives no reasons."""
     with ignoring(UNIMPLEMENTED):
         history: WfRunHistory = call(RPC.GetWfRunHistory, wf_run_id)
-        if (plan := plan_in(history, force=force, migrate=migrate)) is not None:
+        has_reacted = history.rescue.reason == RescuePlan.LATER_STEPS
+        is_of_cleanup = has_reacted and outcome_of(call(RPC.GetWfRun, wf_run_id)).is_of_cleanup
+        if (plan := plan_in(history, force=force, migrate=migrate, is_of_cleanup=is_of_cleanup)) is not None:
             return plan
         if any(handler.is_held for handler in history.failed_handlers):
             return _plan_of_handlers(call, wf_run_id)
@@ -58,12 +60,23 @@ def _plan_of_handlers(call: Call, wf_run_id: WfRunId) -> RescuePlan:
     return plan
 
 
-def plan_in(history: WfRunHistory, *, force: bool = False, migrate: bool = False) -> RescuePlan | None:
+def plan_in(
+    history: WfRunHistory, *, force: bool = False, migrate: bool = False, is_of_cleanup: bool = False
+) -> RescuePlan | None:
     """Returns the plan in the history of a run, if it has any. A refusal says whether `force` would help.
 
     A history has `rescue` if the run is in ERROR, and `forced_rescue` if only force can continue the run. In the second
     case, the plan has a refusal that says what to confirm, unless `force` is set or a replay makes force unnecessary.
+    `is_of_cleanup` says that the cleanup of a cancelled run has failed, for which a rerun is no remedy (03/E-8002).
     """
+    if (
+        is_of_cleanup
+        and history.rescue.reason == RescuePlan.LATER_STEPS
+        and not (force and history.HasField("forced_rescue"))
+    ):
+        plan = copy.copy(history.rescue)
+        plan.refusal = _advice_for_cleanup(history)
+        return plan
     if history.rescue.reason == RescuePlan.LATER_STEPS:
         plan = copy.copy(history.forced_rescue if history.HasField("forced_rescue") else history.rescue)
         # No force is needed, because the replay finds out whether the later steps matter to the new code.
@@ -86,6 +99,18 @@ def plan_in(history: WfRunHistory, *, force: bool = False, migrate: bool = False
 def replayed_runs(plan: RescuePlan, *, migrate: bool) -> list[OutdatedRun]:
     """Returns the runs of a plan that a worker executes with the latest version before they continue (03/E-3000)."""
     return [run for run in plan.outdated if run.is_resumable and (migrate or run.is_moving)]
+
+
+def _advice_for_cleanup(history: WfRunHistory) -> str:
+    """Returns why a failed cleanup is not simply rescued, and what an operator can do instead."""
+    steps = counted_titles(history.forced_rescue.later_steps or history.rescue.later_steps) or "other steps"
+    reaction = f"Since its failure, the cleanup has gone on with {steps}, which a rescue cannot undo."
+    if not history.HasField("forced_rescue"):
+        return f"{reaction} Finish the cleanup by hand, and then force the cancellation."
+    return (
+        f"{reaction} If {node_title(history.forced_rescue.node_name)} may come after that, force the rescue: it keeps "
+        "its idempotency key, and completed steps are not repeated. A forced cancellation gives the cleanup up."
+    )
 
 
 def _advice_to_force(history: WfRunHistory) -> str:
@@ -162,8 +187,8 @@ def refusal_of_result(plan: RescuePlan) -> str:
     if plan.task_def:
         return refusal_of_request(plan, planned_request(plan, skips=True))
     return (
-        "A result can be supplied only for a task that has failed its run, once all servers are upgraded. "
-        "Otherwise, correct the variable and skip the step."
+        "A result can be supplied only for a task that has failed its run. For another kind of step, correct the "
+        "variable and skip the step. If the run has gone on after a skip, correct the variable and rescue the run."
     )
 
 

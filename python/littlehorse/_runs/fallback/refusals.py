@@ -1,10 +1,10 @@
-"""Finds the reason of a refusal in its message, if the server has only the contract and gives none."""
+"""Finds the reason of a refusal in its message, if the server or the workflow gives only that."""
 
 from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 
 from littlehorse._connection.event_ids import OTHER_CONTENT, SENT_BEFORE
 from littlehorse._connection.refusals import Reason, reason_of
@@ -27,6 +27,13 @@ _MESSAGES = {
     "MISSING_PERMISSION": re.compile(r"\b(?P<action>[A-Z_]{1,20}) over (?P<resource>ACL_[A-Z_]{1,30}) is needed"),
 }
 _STATUS = re.compile(r"(?<=\bis )(?:STARTING|RUNNING|COMPLETED|HALTING|HALTED|ERROR)\b")
+_ANSWER_LEAD = re.compile(
+    r"^The previous answer (?:is not valid|is not a valid [^:]{1,200}|was refused|was not accepted): ",
+)
+_MASKED_ANSWER = re.compile(r"The previous answer was refused(?: at (?P<names>[^:]{1,1000}))?: \*{5}")
+_CHECK_LEAD = re.compile(r"^(?:not a valid [\w.<>]{1,200}: |(?:Value error|Assertion failed), )")
+_RAISED = re.compile(r"""(?:its check has raised )?\w{1,100}\((['"])(?P<text>[^\\]{1,2000})\1\)""")
+_NO_REASON = "it is not valid"
 
 
 def refusal_reason(error: BaseException | None) -> Reason:
@@ -50,6 +57,38 @@ def refused_value(error: BaseException | None) -> ValueMismatch | None:
         return None
     names = json.loads(given["path"]) if "path" in given else path.split(".")
     return ValueMismatch(given.get("allowed", allowed.removesuffix(".")), tuple(names))
+
+
+def problems_of_answer(remark: str, fields: Collection[str]) -> list[ValueMismatch]:
+    """Returns what validators have said about an answer, from the remark in the notes of the form that repeats it.
+
+    The reasons lack the words that Pydantic and the workflow add. A path is empty, or begins with one of the `fields`.
+    """
+    if masked := _MASKED_ANSWER.fullmatch(remark):
+        names = [name for name in (masked["names"] or "").split(", ") if name in fields]
+        return [ValueMismatch(_NO_REASON, (name,)) for name in names] or [ValueMismatch(_NO_REASON)]
+    texts: list[str] = []
+    for part in _ANSWER_LEAD.sub("", remark).split("; "):
+        if not texts or _leading_path(part, fields):
+            texts.append(part)
+        else:  # the semicolon is the validator's own
+            texts[-1] += f"; {part}"
+    return [_problem(text, fields) for text in texts]
+
+
+def _leading_path(text: str, fields: Collection[str]) -> tuple[str, ...]:
+    place, colon, _ = text.partition(": ")
+    path = tuple(place.split("."))
+    return path if colon and path[0] in fields else ()
+
+
+def _problem(text: str, fields: Collection[str]) -> ValueMismatch:
+    path = _leading_path(text, fields)
+    reason = text.partition(": ")[2] if path else text
+    while lead := _CHECK_LEAD.match(reason):
+        reason = reason[lead.end() :]
+    raised = _RAISED.fullmatch(reason)
+    return ValueMismatch(raised["text"] if raised else reason or _NO_REASON, path)
 
 
 def in_current_words(message: str, status_word: Callable[[str], str]) -> str:

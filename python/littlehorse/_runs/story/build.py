@@ -30,7 +30,7 @@ from littlehorse._runs.story.python_values import raised_in, raising_function, r
 from littlehorse._runs.story.resumable.branches import arranged, branch_title, without_repeated_waits
 from littlehorse._runs.story.resumable.step_context import context_of
 from littlehorse._runs.story.run_data import RunData
-from littlehorse._runs.story.step_details import StepDetails, optional, problem, turn_of
+from littlehorse._runs.story.step_details import StepDetails, is_dropped_wait, optional, problem, turn_of
 from littlehorse.model import (
     LHStatus,
     NodeRun,
@@ -79,6 +79,7 @@ def describe_run(data: RunData) -> Story:
         turn=turn_of(data),
         starts_at=data.starts_at,
         starts_after=data.starts_after,
+        blocked_handlers=tuple(dict.fromkeys(handler.event.partition("/")[0] for handler in data.blocked_handlers)),
         cancellation=cancellation_of(run),
         program=data.program(run.wf_spec_id),
         outcome=outcome_of(run, data.nodes),
@@ -197,8 +198,7 @@ def _step(node: NodeRun, details: StepDetails, data: RunData) -> Step:
     error = "" if any(it.message == node.error_message for it in node.failures) else node.error_message
     status = LHStatus.Name(node.status)
     is_plain = (kind in _PASSING_KINDS and status == "COMPLETED") or (internal and status in ("COMPLETED", "HALTED"))
-    # These waits end like this whenever the workflow no longer needs them.
-    if role in ("deadline", "handler") and [it.problem.name for it in failures] == ["cancelled"]:
+    if is_dropped_wait(role, node):
         status, failures, is_plain = "HALTED", (), True
     detail = details.of(node)
     if isinstance(detail, Task):

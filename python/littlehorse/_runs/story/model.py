@@ -358,3 +358,5 @@ class Story:
     """The end of the delay of its start, while it lasts."""
     starts_after: str = ""
     """The run that it has replaced, as long as it waits for the cleanup of that."""
+    blocked_handlers: tuple[str, ...] = ()
+    """The names of the events whose failed handlers wait for a rescue, if the run may be waiting for them."""

@@ -22,6 +22,7 @@ import grpc
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse._connection.admin.admin_pb2 import (
+    FailedHandler,
     GetPermitWaitRequest,
     GetPermitWaitResponse,
     GetWfSpecSourceRequest,
@@ -41,6 +42,7 @@ from littlehorse._connection.reads import (
 )
 from littlehorse._connection.rpc import Rpc
 from littlehorse._connection.rpc_table import RPC
+from littlehorse._definitions.missing_results import MissingResult, missing_result_in
 from littlehorse._definitions.spec_extensions import COMPUTING_TASK, RAISE, step_queue
 from littlehorse._runs.fallback.names import is_branch
 from littlehorse._runs.story.model import CheckpointLog
@@ -116,6 +118,8 @@ class RunData:
     starts_at: Timestamp | None = None
     starts_after: str = ""
     """The run that it has replaced, as long as it waits for the cleanup of that."""
+    blocked_handlers: tuple[FailedHandler, ...] = ()
+    """The failed handlers that wait for a rescue, if the run may be waiting for them."""
     # By task guid; only after `fetch_checkpoints`.
     checkpoints: dict[str, tuple[CheckpointLog, ...]] = field(default_factory=dict)
     # Number of older archived threads that were not fetched.
@@ -168,6 +172,7 @@ def fetch_run_data(call: Call, wf_run_id: WfRunId, archived_threads: int = ARCHI
     _add_origin(call, data)
     _fetch_workers(call, data)
     fetch_permit_waits(call, data)
+    _fetch_blocked_handlers(call, data)
     return with_programs(call, data)
 
 
@@ -238,6 +243,11 @@ def fetch_exception_fields(call: Call, wf_run_id: WfRunId) -> dict[str, Any]:
     with ignoring(PERMISSION_DENIED, UNIMPLEMENTED):
         fields = fetch_history(call, wf_run_id).exception.fields
     return dict(json.loads(fields)) if fields.startswith("{") else {}
+
+
+def fetch_missing_result(call: Call, wf_run_id: WfRunId) -> MissingResult | None:
+    """Fetches which result of a skipped step a run has failed for; None if it has failed for another reason."""
+    return missing_result_in(fetch_exception_fields(call, wf_run_id))
 
 
 def _add_origin(call: Call, data: RunData) -> None:
@@ -351,6 +361,7 @@ def fetch_current_steps(call: Call, run: WfRun) -> RunData:
     _add_origin(call, data)
     _fetch_workers(call, data)
     fetch_permit_waits(call, data)
+    _fetch_blocked_handlers(call, data)
     return data
 
 
@@ -375,6 +386,13 @@ def fetch_newest_steps(call: Call, run: WfRun, most: int) -> RunData:
             if node.task.HasField("task_run_id"):
                 data.tasks += _list_if_permitted(call, RPC.GetTaskRun, node.task.task_run_id)
     return data
+
+
+def _fetch_blocked_handlers(call: Call, data: RunData) -> None:
+    is_joining = any(node.HasField("wait_for_condition") and not node.HasField("end_time") for node in data.nodes)
+    if data.run.status == RUNNING and is_joining:
+        with ignoring(*ABSENT_CODES, PERMISSION_DENIED, UNIMPLEMENTED):
+            data.blocked_handlers = tuple(it for it in fetch_history(call, data.run.id).failed_handlers if it.is_held)
 
 
 def _fetch_workers(call: Call, data: RunData) -> None:

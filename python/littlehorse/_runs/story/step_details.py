@@ -62,6 +62,11 @@ def optional(message: Any, field: str) -> Any:
     return getattr(message, field) if message.HasField(field) else None
 
 
+def is_dropped_wait(role: str, node: NodeRun) -> bool:
+    """Returns whether the wait of a deadline or a handler was cancelled, because the workflow is done with it."""
+    return role in ("deadline", "handler") and [it.failure_name for it in node.failures] == ["cancelled"]
+
+
 def named_values(values: Mapping[str, VariableValue]) -> tuple[NamedValue, ...]:
     """Returns values by name, sorted by name."""
     return tuple(NamedValue(name, value) for name, value in sorted(values.items()))

@@ -83,8 +83,19 @@ def wait_reasons(story: Story) -> tuple[WaitReason, ...]:
     roles = {thread.number: thread.steps[-1].role for thread in story.threads if thread.steps}
     found = [wait for wait in found if roles.get(wait.thread) != "handler"]
     others = [wait for wait in found if wait.kind != "threads" and roles.get(wait.thread) != "deadline"]
+    if story.blocked_handlers and not others:
+        return tuple(_blocked_handlers(story))
     # An open activation comes first, because no branch continues before it has ended.
     return tuple(sorted(others or found, key=lambda wait: roles.get(wait.thread) != "activation"))
+
+
+def _blocked_handlers(story: Story) -> Iterator[WaitReason]:
+    """Yields the failed handlers for which a run waits."""
+    advice = f"`lh runs rescue {run_name(story.id)}` retries it, and with `--dismiss` gives it up"
+    steps = story.threads[0].steps if story.threads else ()
+    for event in story.blocked_handlers:
+        words = f"its handler of the event {event} has failed: {advice}"
+        yield WaitReason("threads", event, words, 0, steps[-1].position if steps else 0, None)
 
 
 def handled_events(story: Story) -> list[WaitReason]:

@@ -11,5 +11,6 @@ archive_diff.py       compares two moments               definition_diff.py  com
 shard_backup.py       backs up each shard where it is    conversations.py    long calls between servers
 bucket_listing.py     lists a bucket completely
 restore/              fills one server or several        recovery/           restarts single lost shards
+erasures/             keeps a restore from undoing an erasure
 ```
 """

@@ -19,9 +19,10 @@ from littlehorse._server.backup.archive_files import (
     segment_name,
 )
 from littlehorse._server.errors import CopyError
-from littlehorse._server.storage.data_copy import CHUNK_BYTES, copy_store, size_of
+from littlehorse._server.storage.data_copy import copy_store, size_of
 from littlehorse._server.storage.data_dir import DataDir
 from littlehorse.shard.durable import sync, sync_file
+from littlehorse.shard.encrypted_files import CHUNK_BYTES
 
 _ZEROS = bytes(CHUNK_BYTES)
 

@@ -80,9 +80,11 @@ class Manifest:
     copies: list[StoresCopy] = field(default_factory=list)
     set_back_ms: int | None = None
     """The time to which the clock was set back, if the part has ended for that reason."""
+    keys: list[str] | None = None
+    """The ids of the keys with which its log and its copies are encrypted."""
 
     def to_fields(self) -> dict[str, object]:
-        """Converts it for JSON. Earlier releases refuse `set_back_ms`, so it is omitted if possible."""
+        """Converts it for JSON. Earlier releases refuse `set_back_ms` and `keys`, so they are omitted if possible."""
         return {name: value for name, value in asdict(self).items() if value is not None}
 
     @classmethod

@@ -22,7 +22,8 @@ They differ in how the checkpoints and the log are taken:
   so (`_checkpoint_piece`).
 
 A `CopyTarget` is either a path, or a function that uploads a finished directory. The directory for an upload is inside
-the data directory, so the checkpoints are moved there instead of being copied (`is_moved`). In every sequence of
+the data directory, so the checkpoints are moved there instead of being copied (`is_moved`). An encrypted backup in a
+directory is prepared in the same way, and then copied. In every sequence of
 stores, the run shards come first and the metadata store is last, so `len(stores) - 1` is the number of run shards.
 """
 
@@ -51,6 +52,7 @@ from littlehorse._server.engine_port import METADATA_SHARD
 from littlehorse._server.errors import CopyError, DamagedCopy, RpcError
 from littlehorse._server.storage.data_copy import (
     checkpoint_stores,
+    copy_encrypted,
     copy_stores,
     describe_error,
     open_stores,
@@ -60,7 +62,9 @@ from littlehorse._server.storage.data_copy import (
 )
 from littlehorse._server.storage.data_dir import DataDir
 from littlehorse._server.storage.doctor import PROBLEM
+from littlehorse._server.storage.key_source import COMMAND_VARIABLE, FILE_VARIABLE, as_text, wrap_data_keys
 from littlehorse._server.storage.shard_stores import ShardStores
+from littlehorse.shard import keyring
 from littlehorse.shard.store import Store, StoreMemory
 from littlehorse.shard.store_errors import DataDamaged
 
@@ -118,7 +122,7 @@ class BackupRunner:
     def create(self, target: CopyTarget, stores: StoresForBackup | None = None) -> int:
         """Writes a backup to a new directory or uploads it; returns its bytes. Raises CopyError, and leaves no files
         then. An archive passes `stores` to choose which stores are copied; it has the later log entries itself."""
-        is_moved = not isinstance(target, Path)
+        is_moved = _is_staged(target)
         return self._create(
             target, lambda it: self._write(it, stores, is_moved=is_moved), is_for_archive=stores is not None
         )
@@ -142,7 +146,7 @@ class BackupRunner:
                 stack.callback(shutil.rmtree, self._checkpoint, ignore_errors=True)
                 with stores.keep_shards():
                     checkpoint = self._checkpoint_piece(stores, shards, await_end, unfinished)
-                _transfer(checkpoint, unfinished, check_cancelled, is_moved=not isinstance(target, Path))
+                _transfer(checkpoint, unfinished, check_cancelled, is_moved=_is_staged(target))
 
         return self._create(target, write, is_for_archive=False)
 
@@ -157,8 +161,9 @@ class BackupRunner:
         place = target if isinstance(target, Path) else "a bucket"
         with self._turn(is_for_archive=is_for_archive):
             try:
-                with staging_directory(target) if isinstance(target, Path) else self._staged(target) as unfinished:
+                with self._directory_for(target) as unfinished:
                     write(unfinished)
+                    wrap_data_keys(unfinished)
                     self.check(unfinished)
                     size = size_of(unfinished)
             except (OSError, CopyError) as error:
@@ -202,6 +207,29 @@ class BackupRunner:
         """Raises CopyError if the server has been stopping for some seconds."""
         if time.monotonic() > self._uploads_end:
             self.check_cancelled()
+
+    @contextmanager
+    def between_copies(self) -> Iterator[bool]:
+        """Yields whether no copy is being made. In that case, none begins during the block."""
+        is_idle = self._lock.acquire(blocking=False)
+        try:
+            yield is_idle
+        finally:
+            if is_idle:
+                self._lock.release()
+
+    @contextmanager
+    def _directory_for(self, target: CopyTarget) -> Iterator[Path]:
+        """Yields a directory whose content reaches the target after the block."""
+        with ExitStack() as stack:
+            if not isinstance(target, Path):
+                yield stack.enter_context(self._staged(target))
+                return
+            unfinished = stack.enter_context(staging_directory(target))
+            if _is_staged(target):
+                yield stack.enter_context(self._staged(lambda it: copy_encrypted(it, unfinished, self.check_cancelled)))
+            else:
+                yield unfinished
 
     @contextmanager
     def _staged(self, upload: Callable[[Path], None]) -> Iterator[Path]:
@@ -327,14 +355,20 @@ class BackupRunner:
     def check(self, copy: Path) -> None:
         """Checks a copy for damage. The check runs in another process, because it needs memory and the GIL."""
         command = [sys.executable, "-m", "littlehorse._server.storage.doctor_command", str(copy)]
-        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as doctor:
+        # The keys go through a pipe, which other processes cannot read.
+        keys = as_text(keyring.keys()) or None
+        environment = os.environ | {FILE_VARIABLE: "/dev/stdin" if keys else "", COMMAND_VARIABLE: ""}
+        with subprocess.Popen(
+            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, env=environment
+        ) as doctor:
             os.setpriority(os.PRIO_PROCESS, doctor.pid, os.getpriority(os.PRIO_PROCESS, 0) + NICENESS)
             try:
                 while True:
                     try:
-                        output, _ = doctor.communicate(timeout=POLL_SECONDS)
+                        output, _ = doctor.communicate(keys, timeout=POLL_SECONDS)
                         break
                     except subprocess.TimeoutExpired:
+                        keys = None
                         self.check_cancelled()
             finally:
                 doctor.kill()
@@ -343,6 +377,11 @@ class BackupRunner:
             raise_if_damaged(
                 found or output.splitlines()[-1:] or [f"the check ended with exit code {doctor.returncode}"]
             )
+
+
+def _is_staged(target: CopyTarget) -> bool:
+    """Returns whether a copy is prepared and checked in the data directory, and then encrypted or uploaded."""
+    return not isinstance(target, Path) or keyring.current_id() is not None
 
 
 def _transfer(checkpoint: DataDir, target: Path, check_cancelled: Callable[[], None], *, is_moved: bool) -> None:

@@ -10,7 +10,7 @@ from littlehorse._server import engine
 from littlehorse._server.backup.bucket import Bucket
 from littlehorse._server.backup.repository import Repository, find_backup
 from littlehorse._server.storage import data_copy
-from littlehorse._server.storage.data_dir import DataDir
+from littlehorse._server.storage.data_dir import ERASURES, DataDir
 from littlehorse.shard.durable import sync
 from littlehorse.shard.scratch import scratch_directory
 
@@ -39,7 +39,8 @@ def back_up(data_dir: Path, address: str, created_ms: int, kept_until_ms: int) -
     repository.names()
     with data_copy.as_copy_errors(), scratch_directory("backup", beside=data_dir / "shards") as folder:
         backup = Path(folder, "backup")
-        data_copy.back_up(data_dir, backup)
+        with data_copy.staging_directory(backup) as unfinished:
+            data_copy.fill_backup(data_dir, unfinished)
         # No other backup of this server may be uploaded meanwhile, neither by a command nor by the server.
         lock = engine.lock(str(data_dir), shared=False)
         try:
@@ -48,29 +49,25 @@ def back_up(data_dir: Path, address: str, created_ms: int, kept_until_ms: int) -
             lock.release()
 
 
-def restore(address: str, data_dir: Path) -> tuple[str, int]:
-    """Creates a data directory from a backup in a bucket; returns the address of that backup, and the bytes.
-
-    Raises CopyError, and leaves no files then.
-    """
+def fill_from_backup(address: str, unfinished: Path) -> str:
+    """Writes the content of a new data directory; returns the address of its backup. Raises CopyError and OSError."""
     repository, manifest = find_backup(address)
-    with data_copy.as_copy_errors(), data_copy.new_data_dir(data_dir, data_dir) as unfinished:
-        data_copy.require_space(unfinished, manifest.size)
-        download = unfinished / "download"
-        repository.fetch(manifest, download)
-        identity = engine.stored_identity(str(download))
-        assert identity is not None, "every backup has one"
-        restored = DataDir(unfinished, identity.run_shards)
-        move_stores(DataDir(download, identity.run_shards), restored)
-        with data_copy.open_stores(restored) as stores:
-            engine.copy_log(str(download), stores, str(unfinished), as_backup=False)
-        shutil.rmtree(download)
-        return repository.address_of(manifest.name), data_copy.size_of(unfinished)
+    data_copy.require_space(unfinished, manifest.size)
+    download = unfinished / "download"
+    repository.fetch(manifest, download)
+    identity = engine.stored_identity(str(download))
+    assert identity is not None, "every backup has one"
+    restored = DataDir(unfinished, identity.run_shards)
+    move_stores(DataDir(download, identity.run_shards), restored)
+    with data_copy.open_stores(restored) as stores:
+        engine.copy_log(str(download), stores, str(unfinished), as_backup=False)
+    shutil.rmtree(download)
+    return repository.address_of(manifest.name)
 
 
 def move_stores(source: DataDir, target: DataDir) -> None:
-    """Moves the stores, and the marker files of remote stores, to another directory of the same disk."""
-    for name in ("shards", "meta", "meta.remote"):
+    """Moves the stores, the markers of remote stores and any pending erasures to another directory of the same disk."""
+    for name in ("shards", "meta", "meta.remote", ERASURES):
         if (source.path / name).exists():
             (source.path / name).rename(target.path / name)
     sync(target.path)

@@ -50,7 +50,9 @@ from littlehorse._server.backup.archive_targets import open_archive
 from littlehorse._server.engine_values import Identity, LogExtent
 from littlehorse._server.errors import CopyError, RpcError
 from littlehorse._server.monitoring.metric_samples import MetricSamples, Sample
+from littlehorse._server.storage import log_key
 from littlehorse._server.storage.data_copy import describe_error
+from littlehorse.shard import keyring
 
 logger = logger_of(__name__)
 
@@ -358,7 +360,10 @@ class LogArchiver:
             return part if log.read(length) == part.log_start(manifest.last, length) else None
 
     def _new_part(self, archive: Archive) -> Part | None:
-        """Begins a part with the oldest segment that a store may need; None while the log is empty."""
+        """Begins a part with the oldest segment that a store may need; None while the log is empty or readable."""
+        if log_key.awaits_encryption(self._data_dir):
+            self._engine.retain_log(None)
+            return None
         extent = self._engine.retain_log(0)
         if extent is None:
             return None
@@ -385,6 +390,8 @@ class LogArchiver:
             start = manifest.end if sequence == manifest.last else 0
             part.append_log(self._data_dir / "log" / name, start, end if sequence == last else None)
         manifest.last, manifest.end = last, end
+        keys = [*(manifest.keys or ()), log_key.read(self._data_dir), keyring.current_id()]
+        manifest.keys = list(dict.fromkeys(filter(None, keys))) or None
         self._update_times(part, now_ms - margin_ms, has_everything)
         part.write()
         if last != stored_last:

@@ -6,6 +6,8 @@ PATH/
     chunks/OWNER/SHA256                        a piece of a file, shared by all backups that contain it
 ```
 
+With a key, each chunk is encrypted, and its name is an HMAC, so that nobody can confirm a guess of its content.
+
 The manifest is written last, so a backup exists only when it is complete. An owner is a server, which makes one backup
 at a time and deletes only its own objects. So no lock is needed to keep a cleanup from deleting the chunks of a backup
 in progress.
@@ -13,6 +15,7 @@ in progress.
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 import json
 import re
@@ -25,6 +28,7 @@ from typing import Any
 from littlehorse._process.loggers import logger_of
 from littlehorse._server.backup.bucket import Bucket
 from littlehorse._server.errors import CopyError
+from littlehorse.shard import keyring
 from littlehorse.shard.durable import sync, sync_file
 
 logger = logger_of(__name__)
@@ -50,6 +54,8 @@ class BackupManifest:
     """The SHA-256 of each chunk of each file."""
     sizes: dict[str, int]
     """The bytes of each file."""
+    key: str | None = None
+    """The id of the key with which it is encrypted."""
 
     @property
     def name(self) -> str:
@@ -108,6 +114,8 @@ class Repository:
         stored = self._bucket.sizes(folder)
         directories: list[str] = []
         files: dict[str, list[str]] = {}
+        key = keyring.current_id()
+        added = keyring.ENVELOPE_BYTES if key else 0
         for path in sorted(_paths_below(directory)):
             name = path.relative_to(directory).as_posix()
             if path.is_dir():
@@ -116,18 +124,22 @@ class Repository:
             files[name] = []
             with path.open("rb") as file:
                 while content := file.read(CHUNK_BYTES):
-                    chunk = _digest(content)
-                    if stored.get(chunk) != len(content):
-                        self._bucket.put(f"{folder}/{chunk}", content)
-                        stored[chunk] = len(content)
+                    chunk = keyring.digest(content).hex() if key else _digest(content)
+                    if stored.get(chunk) != len(content) + added:
+                        stored[chunk] = len(content) + added
+                        self._bucket.put(
+                            f"{folder}/{chunk}", keyring.encrypt(chunk.encode(), content) if key else content
+                        )
                     files[name].append(chunk)
-        sizes = {name: sum(stored[chunk] for chunk in chunks) for name, chunks in files.items()}
-        manifest = BackupManifest(owner, created_ms, kept_until_ms, directories, files, sizes)
+        sizes = {name: sum(stored[chunk] - added for chunk in chunks) for name, chunks in files.items()}
+        manifest = BackupManifest(owner, created_ms, kept_until_ms, directories, files, sizes, key)
         # A lifecycle rule of the bucket may have deleted a chunk meanwhile.
         present = self._bucket.sizes(folder)
         if any(present.get(chunk) != stored[chunk] for chunk in manifest.chunks):
             raise CopyError(f"Objects of {self._bucket.address} were deleted during the backup: repeat the backup.")
-        self._bucket.put(f"backups/{manifest.name}", seal(asdict(manifest)))
+        # Earlier releases refuse `key`, so it is omitted if possible.
+        fields = {name: value for name, value in asdict(manifest).items() if value is not None}
+        self._bucket.put(f"backups/{manifest.name}", seal(fields))
         return manifest
 
     def read(self, name: str) -> BackupManifest:
@@ -152,16 +164,22 @@ class Repository:
         for name, chunks in manifest.files.items():
             with (directory / name).open("xb") as file:
                 for chunk in chunks:
-                    key = f"chunks/{manifest.owner}/{chunk}"
-                    content = self._bucket.get(key)
-                    if content is None or _digest(content) != chunk:
-                        state = "missing" if content is None else "damaged"
-                        raise CopyError(f"{self._bucket.address}/{key}, a part of {name}, is {state}.")
-                    file.write(content)
+                    file.write(self._read_chunk(manifest, chunk, name))
                 file.flush()
                 sync_file(file.fileno())
         for folder in folders:
             sync(folder)
+
+    def _read_chunk(self, manifest: BackupManifest, chunk: str, file: str) -> bytes:
+        name = f"chunks/{manifest.owner}/{chunk}"
+        stored = self._bucket.get(name)
+        if stored is not None and manifest.key is None and _digest(stored) == chunk:
+            return stored
+        if stored is not None and keyring.id_in(stored) == manifest.key:
+            with contextlib.suppress(ValueError):
+                return keyring.decrypt(chunk.encode(), stored, self.address_of(manifest.name))
+        state = "missing" if stored is None else "damaged"
+        raise CopyError(f"{self._bucket.address}/{name}, a part of {file}, is {state}.")
 
     def delete_expired(self, latest: BackupManifest) -> list[str]:
         """Deletes the owner's backups that had expired when `latest` was made, then the chunks that no backup needs.
@@ -213,13 +231,16 @@ def unseal(content: bytes) -> dict[str, Any]:
 
 def find_backup(address: str) -> tuple[Repository, BackupManifest]:
     """Returns the backup that an address names, or the latest one below it. Raises CopyError."""
-    base, _, name = address.rpartition("/backups/")
-    if base and _MANIFEST_NAME.fullmatch(name):
-        repository = Repository(Bucket(base))
-    else:
-        repository = Repository(Bucket(address))
-        name = repository.latest()
+    base = repository_address(address)
+    repository = Repository(Bucket(base))
+    name = repository.latest() if base == address else address.rpartition("/")[2]
     return repository, repository.read(name)
+
+
+def repository_address(address: str) -> str:
+    """Returns the address of a repository, given that or the address of one of its backups."""
+    base, _, name = address.rpartition("/backups/")
+    return base if base and _MANIFEST_NAME.fullmatch(name) else address
 
 
 def _paths_below(directory: Path) -> Iterator[Path]:

@@ -52,6 +52,7 @@ def server_status(cluster: Membership, groups: Iterable[GroupStatus]) -> Cluster
         release=version_with_commit(),
         threads=cluster.threads,
         clock_ahead_seconds=samples.total("lh_clock_ahead_seconds"),
+        encryption=cluster.encryption(),
         disk_space=int(samples.total("lh_disk_space")),
         health=ServerHealth(
             problems=cluster.all_problems(),

@@ -24,7 +24,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
-from littlehorse._connection.admin.admin_pb2 import JoinRequest, RunMove
+from littlehorse._connection.admin.admin_pb2 import EncryptionStatus, JoinRequest, RunMove
 from littlehorse._process.loggers import logger_of
 from littlehorse._server.cluster.membership.expulsion import record_expulsion
 from littlehorse._server.cluster.membership.group_plan import (
@@ -133,6 +133,8 @@ class Membership:
         """Returns the problems of all parts of this server, as its probes report them."""
         self.is_damaged: Callable[[], bool] = lambda: False
         """Returns whether this server has found damage in its data."""
+        self.encryption: Callable[[], EncryptionStatus | None] = lambda: None
+        """Returns how far the files of this server are encrypted, if it has a key."""
         self.new_until = -math.inf
         """Time (s of `time.monotonic`) until which this server counts as having just begun without data."""
         self._claim = -math.inf, ""

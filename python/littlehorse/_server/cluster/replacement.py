@@ -1,4 +1,4 @@
-"""Replaces a member whose data is damaged or outdated by a new member on the same machine (decision 061).
+"""Replaces a member whose data is damaged or outdated by a new member on the same machine (decision 028).
 
 ```text
 damage is found ──► drain, send no copies ──► a sound majority ──► stop ─┐     `DamageWatch`

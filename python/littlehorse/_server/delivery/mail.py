@@ -11,6 +11,7 @@ from email.message import EmailMessage
 from urllib.parse import SplitResult, unquote
 
 from littlehorse._server.delivery.errors import DeliveryRejected
+from littlehorse._server.delivery.mail_tokens import MailClient, forget_token, token_of
 
 # Time for each response before the e-mail itself is sent. Giving up there causes no duplicate.
 COMMAND_SECONDS = 20.0
@@ -40,17 +41,22 @@ class _PatientDataOverTls(_PatientData, smtplib.SMTP_SSL):
 
 
 def send_mail(
-    server: SplitResult, port: int, email: EmailMessage, pending: list[str], acceptance_seconds: float | None = None
+    server: SplitResult,
+    port: int,
+    email: EmailMessage,
+    pending: list[str],
+    acceptance_seconds: float | None = None,
+    client: MailClient | None = None,
 ) -> str:
     """Sends an e-mail to the addresses in `pending`, and leaves only temporarily refused addresses in that list.
 
     Returns a warning if the server has refused some recipients; the others have got the e-mail. If none has, raises
-    DeliveryRejected with the reason, and `pending` stays as it is.
+    DeliveryRejected with the reason, and `pending` stays as it is. A token of `client` replaces the password.
     """
     try:
         with contextlib.closing(_connect(server, port)) as connection:
             connection.acceptance_seconds = acceptance_seconds or ACCEPTANCE_SECONDS
-            _log_in(connection, server)
+            _log_in(connection, server, client)
             refused = connection.send_message(email, to_addrs=pending)
             pending[:] = [address for address, (code, _) in refused.items() if code < _PERMANENT]
             # The e-mail is accepted, so a failure of the farewell must not cause another one.
@@ -91,19 +97,36 @@ def _requires_tls(server: SplitResult) -> bool:
     return server.scheme == "smtps" or (bool(server.username) and server.hostname not in _LOOPBACK)
 
 
-def _log_in(connection: smtplib.SMTP, server: SplitResult) -> None:
-    """Begins TLS if the server offers it, and sends the password if there is one."""
+def _log_in(connection: smtplib.SMTP, server: SplitResult, client: MailClient | None) -> None:
+    """Begins TLS if the server offers it, and sends the token or the password if there is one."""
     connection.ehlo_or_helo_if_needed()
     if server.scheme == "smtp" and connection.has_extn("starttls"):
         connection.starttls(context=_tls_context(server))
         connection.ehlo()
     elif server.scheme == "smtp" and _requires_tls(server):
-        raise DeliveryRejected("the SMTP server offers no TLS, so the server does not send the password")
+        raise DeliveryRejected(
+            f"the SMTP server offers no TLS, so the server does not send the {'token' if client else 'password'}"
+        )
     user, password = unquote(server.username or ""), unquote(server.password or "")
-    if not (user + password).isascii():
+    if client is not None:
+        _log_in_with_token(connection, user, client)
+    elif not (user + password).isascii():
         _log_in_with_utf8(connection, user, password)
     elif user:
         connection.login(user, password)
+
+
+def _log_in_with_token(connection: smtplib.SMTP, user: str, client: MailClient) -> None:
+    """Authenticates with XOAUTH2. The token follows the challenge, because it is too long for the line of a command."""
+    answer = f"user={user}\1auth=Bearer {token_of(client)}\1\1"
+    code, text = connection.docmd("AUTH", "XOAUTH2")
+    if code == _CHALLENGE:
+        code, text = connection.docmd(base64.b64encode(answer.encode()).decode())
+    if code == _CHALLENGE:  # it describes the error, and the refusal follows an empty line
+        code, text = connection.docmd("")
+    if code != _AUTHENTICATED:
+        forget_token(client)
+        raise smtplib.SMTPAuthenticationError(code, text)
 
 
 def _log_in_with_utf8(connection: smtplib.SMTP, user: str, password: str) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import KW_ONLY, asdict, dataclass
 from typing import Any, Self
 
@@ -104,11 +104,28 @@ class RetryLoop[R: Receiver]:
         """Whether a message is in flight."""
         return bool(self._in_flight)
 
+    @property
+    def in_flight(self) -> set[Key]:
+        """The receivers whose latest message has no recorded outcome."""
+        return set(self._in_flight)
+
+    def record_outcomes(self) -> Collection[Key]:
+        """Stores the outcomes of finished deliveries; returns their receivers."""
+        self._any_finished.clear()
+        finished = [key for key, delivery in self._in_flight.items() if delivery.is_finished]
+        for key in finished:
+            self._record(key, self._in_flight.pop(key))
+        return finished
+
+    def load(self, key: Key) -> R | None:
+        """Reads one receiver for `start`. A job with many receivers calls this instead of `refresh` and `due`."""
+        stored = self._services.definitions.get(self._kind, *key)
+        self._found = {} if stored is None else {key: (stored, self._receiver.from_json(stored))}
+        return self._found[key][1] if self._found else None
+
     def refresh(self) -> dict[Key, R]:
         """Stores the outcomes of finished deliveries; returns all receivers."""
-        self._any_finished.clear()
-        for key in [key for key, delivery in self._in_flight.items() if delivery.is_finished]:
-            self._record(key, self._in_flight.pop(key))
+        self.record_outcomes()
         self._found = {
             (tenant, stored.name): (stored, self._receiver.from_json(stored))
             for tenant, stored in self._services.definitions.in_all_tenants(self._kind)

@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 from littlehorse._server.definitions import Kind, StoredDefinition
 from littlehorse._server.internal.command_pb2 import Command, ConditionalCommand
 from littlehorse._server.job_thread import JobRetries
+from littlehorse._server.search.legal_holds import held_roots
 from littlehorse._server.search.run_index import Index, RunIndex, decode, time_range
 from littlehorse._server.search.store_views import SEARCH_SECONDS
 from littlehorse._server.search.tree_lookup import count_shards_with_runs, receiving_shards
@@ -95,7 +96,10 @@ class BulkJobRunner:
                 yield _RunningJob(tenant, stored, job)
 
     def _delete_next_runs(self, tenant: str, filter_: BulkDeleteWfRun, part: BulkJob.Subprocess) -> None:
-        """Deletes the next runs of a shard. Large runs need several steps; the shard is done when no run is left."""
+        """Deletes the next runs of a shard. Large runs need several steps; the shard is done when no run is left.
+
+        Runs under a legal hold are skipped (07/E-8171).
+        """
         services = self._services
         since = part.last_seen_key if part.HasField("last_seen_key") else filter_.earliest_start
         services.engine.flush(part.id)
@@ -103,7 +107,9 @@ class BulkJobRunner:
             index = RunIndex(services, tenant, {part.id: view})
             prefix = index.prefix(Index.WF_RUN, filter_.wf_spec_name, str(filter_.wf_run_status))
             entries = index.entries([prefix], time_range(since, filter_.latest_start))
-            selected = list(itertools.islice(entries, RUNS_PER_STEP))
+            held = held_roots(index)
+            unheld = (found for found in entries if found.position.id.decode().partition("_")[0] not in held)
+            selected = list(itertools.islice(unheld, RUNS_PER_STEP))
         if not selected:
             part.status = BULK_JOB_COMPLETED
             return

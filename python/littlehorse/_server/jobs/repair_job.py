@@ -250,8 +250,8 @@ class RepairJob:
 
     def update_state(self, result: str) -> None:
         """Updates the state of the repair after the result of a run."""
-        if result == "refused" and self.does == MIGRATE:
-            # The run is unchanged, and the next one may be at another step.
+        if result == "refused" and self.does in (MIGRATE, DELETE):
+            # The run is unchanged, and the next one may be at another step, or have no legal hold.
             return
         if self.state == TRIAL:
             self.state = AWAITING_DECISION if result in ("good", "pending") else STOPPED

@@ -27,6 +27,8 @@ from google.rpc import code_pb2
 
 from littlehorse._connection.admin.admin_pb2 import ChangeInboxTaskRequest
 from littlehorse._connection.admin.client import SERVICE
+from littlehorse._connection.admin.legal_holds_pb2 import LiftLegalHoldRequest, PlaceLegalHoldRequest
+from littlehorse._connection.admin.people_pb2 import PutPersonRequest
 from littlehorse._connection.admin.struct_form import to_struct
 from littlehorse._process.loggers import logger_of
 from littlehorse._server.data_services import Call
@@ -60,6 +62,8 @@ AUDITED_ADMIN_FIELDS = frozenset([
     "cron", "every_ms", "is_paused", "run_id", "delayed", "application", "kind", "is_dry", "opens", "resets",
     "isForced", "overrides_signatures",
 ])  # fmt: skip
+# The whole requests of these RPCs are logged, because the reason for a legal hold belongs on record.
+HOLD_RPCS: dict[str, type[Message]] = {"PlaceLegalHold": PlaceLegalHoldRequest, "LiftLegalHold": LiftLegalHoldRequest}
 
 
 class AuditSource(Protocol):
@@ -196,11 +200,21 @@ def _audited_fields(rpc: str, request: bytes) -> dict[str, Any]:
     try:
         if rpc == "ChangeInboxTask":  # an administrative RPC, but its id is a message of the contract
             return _client_fields(ChangeInboxTaskRequest.FromString(request))
+        if rpc in HOLD_RPCS:
+            return MessageToDict(HOLD_RPCS[rpc].FromString(request), preserving_proto_field_name=True)
+        if rpc == "PutPerson":
+            return _person_fields(PutPersonRequest.FromString(request))
         if method is None:
             return _admin_fields(_admin_request(rpc, request))
         return _client_fields(GetMessageClass(method.input_type).FromString(request))
     except DecodeError, SerializeToJsonError, ValueError, RecursionError:  # an invalid timestamp, for example
         return {}
+
+
+def _person_fields(request: PutPersonRequest) -> dict[str, Any]:
+    if "://" in request.address:  # only the host: the path of a URL may be a secret
+        request.address = urlsplit(request.address).hostname or ""
+    return MessageToDict(request, preserving_proto_field_name=True)
 
 
 def _admin_request(rpc: str, request: bytes) -> Struct:

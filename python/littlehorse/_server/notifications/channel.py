@@ -2,30 +2,40 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime, time
 from typing import Any
 from urllib.parse import SplitResult, unquote, urlsplit
 
+from littlehorse._connection.loopback import is_trusted_url
+from littlehorse._server.data_services import DataServices
+from littlehorse._server.definitions import Kind
 from littlehorse._server.delivery.http_post import InvalidWebhookUrl, parse_url, redacted_url
 from littlehorse._server.delivery.retry_loop import Receiver
 from littlehorse._server.notifications.formats import Format, format_of, pagerduty_key
 from littlehorse._server.notifications.message import zone_named
-from littlehorse._server.notifications.problems import Problem, Topic
+from littlehorse._server.notifications.problem import Problem, Topic
 
 # A problem that has been absent for this time counts as new if it returns.
 ABSENCE_MS = {
     Topic.FAILURES: 24 * 3_600_000,
     Topic.QUEUES: 3_600_000,
     Topic.WAITS: 24 * 3_600_000,
+    Topic.FORMS: 10 * 60_000,
     Topic.SCHEDULES: 24 * 3_600_000,
     Topic.SERVERS: 3_600_000,
 }
 # Reported problems that have not been seen for this time are forgotten. Pages show failures of a week.
 REPORTED_MS_MAX = 8 * 24 * 3_600_000
 RECIPIENTS_MAX = 20
+# The topic with which a channel also tells staff about their forms. No channel has it by default.
+PEOPLE = "people"
+# The first machine version whose servers know people, the topic `forms` and OAuth for e-mail.
+PEOPLE_VERSION = 23
+ADDRESS_CHARS_MAX = 2000
 # Ports of SMTP, by the scheme of the server's address: with STARTTLS, and with TLS from the start.
 SMTP_PORTS = {"smtp": 587, "smtps": 465}
 # Addresses that every SMTP server accepts, without quoted parts.
@@ -60,13 +70,19 @@ class NotificationChannel(Receiver):
     last_sent_ms: int = 0
     # Format of the messages to a URL; empty = that of its host.
     format: str = ""
+    # The fields of a `MailClient`, whose tokens replace the password of the SMTP server; empty = none.
+    oauth: dict[str, str] = field(default_factory=dict)
+
+    def to_json(self) -> bytes:
+        """Returns the stored form. Earlier releases can read it, unless it has `oauth`."""
+        return json.dumps(self.fields_without(*(() if self.oauth else ("oauth",))), sort_keys=True).encode()
 
     def public_fields(self) -> dict[str, Any]:
         """Returns the fields for callers that may read channels: without secrets."""
-        fields = self.fields_without("secret", "reported", "smtp")
+        fields = self.fields_without("secret", "reported", "smtp", "oauth")
         if self.is_webhook:
             return fields | {"target": redacted_url(self.target), "smtp": "", "format": self.effective_format.value}
-        return fields | {"smtp": smtp_host(self.smtp), "signature": ""}
+        return fields | {"smtp": smtp_host(self.smtp), "signature": "", "oauth_token_url": self.oauth.get("token_url")}
 
     @property
     def is_webhook(self) -> bool:
@@ -75,8 +91,19 @@ class NotificationChannel(Receiver):
 
     @property
     def selected_topics(self) -> Collection[Topic]:
-        """The topics of the channel; all, if it selects none."""
-        return [Topic(name) for name in self.topics] or list(Topic)
+        """The topics of the channel's problems; all, if it selects none. `people` includes `forms`."""
+        return {Topic.FORMS if name == PEOPLE else Topic(name) for name in self.topics} or list(Topic)
+
+    def route_to(self, address: str) -> NotificationChannel | None:
+        """Returns the channel through which a person with this address is reached; None if there is no way.
+
+        A channel with a URL sends no e-mail. In the format `json`, its receiver is a program that passes messages on.
+        """
+        if is_url(address):
+            return replace(self, target=address, format="")
+        if self.is_webhook:
+            return self if address and self.effective_format is Format.JSON else None
+        return replace(self, target=address, sender=sender_of(self)) if address else None
 
     @property
     def effective_format(self) -> Format:
@@ -92,14 +119,15 @@ class NotificationChannel(Receiver):
         return start <= now < end if start < end else now >= start or now < end
 
     def new_problems(self, problems: Sequence[Problem]) -> list[Problem]:
-        """Returns the problems of the selected topics that were not reported, or have returned after their absence."""
-        # A problem that was never reported counts as last seen in the distant past.
-        return [
-            problem
-            for problem in problems
-            if problem.topic in self.selected_topics
-            and problem.last_ms - self.reported.get(reported_key(problem), -(1 << 62)) > _absence_ms(problem)
-        ]
+        """Returns the problems of the selected topics that were not reported, or have returned since."""
+        return [problem for problem in problems if problem.topic in self.selected_topics and self._is_new(problem)]
+
+    def _is_new(self, problem: Problem) -> bool:
+        """A problem has returned if it was absent for long, or if its acknowledgement has ended (07/E-7902)."""
+        reported_ms = self.reported.get(reported_key(problem))
+        if reported_ms is None or problem.last_ms - reported_ms > _absence_ms(problem):
+            return True
+        return problem.acknowledged_ms > 0 and reported_ms <= problem.acknowledged_ms
 
     def refresh(self, problems: Sequence[Problem]) -> bool:
         """Records that reported problems still exist. Returns whether the channel must be stored.
@@ -108,9 +136,9 @@ class NotificationChannel(Receiver):
         """
         has_changed = False
         for problem in problems:
-            reported_ms, absence_ms = self.reported.get(reported_key(problem)), _absence_ms(problem)
-            if reported_ms is not None and absence_ms / 2 < problem.last_ms - reported_ms <= absence_ms:
-                self.reported[reported_key(problem)] = problem.last_ms
+            key = reported_key(problem)
+            if not self._is_new(problem) and problem.last_ms - self.reported[key] > _absence_ms(problem) / 2:
+                self.reported[key] = problem.last_ms
                 has_changed = True
         return has_changed
 
@@ -132,6 +160,13 @@ class NotificationChannel(Receiver):
             self.reported.pop("\n".join(alert), None)
 
 
+def people_channels(services: DataServices) -> dict[str, NotificationChannel]:
+    """Returns the channel with the topic `people` of each tenant that has one."""
+    stored = services.definitions.in_all_tenants(Kind.NOTIFICATION_CHANNEL)
+    channels = ((tenant, NotificationChannel.from_json(it)) for tenant, it in stored)
+    return {tenant: channel for tenant, channel in channels if PEOPLE in channel.topics}
+
+
 def _absence_ms(problem: Problem) -> int:
     return problem.absence_ms or ABSENCE_MS[problem.topic]
 
@@ -150,7 +185,7 @@ def check(channel: NotificationChannel) -> None:
     """Raises InvalidChannel for settings that cannot work, and names the first invalid one."""
     if channel.is_webhook:
         _check_url(channel.target)
-        if channel.smtp:
+        if channel.smtp or channel.oauth:
             raise InvalidChannel("A URL needs no SMTP server: leave it out, or give e-mail addresses as the target.")
         _check_format(channel)
     elif channel.format:
@@ -162,9 +197,12 @@ def check(channel: NotificationChannel) -> None:
         for address in (*addresses, channel.sender) if channel.sender else addresses:
             _check_address(address)
         parse_smtp(channel.smtp)
-    unknown = [name for name in channel.topics if name not in list(Topic)]
+        _check_oauth(channel)
+    unknown = [name for name in channel.topics if name not in (*Topic, PEOPLE)]
     if unknown:
-        raise InvalidChannel(f"{unknown[0][:50]!r} is not a topic: choose from {', '.join(Topic)}.")
+        raise InvalidChannel(f"{unknown[0][:50]!r} is not a topic: choose from {', '.join((*Topic, PEOPLE))}.")
+    if PEOPLE in channel.topics and not channel.dashboard:
+        raise InvalidChannel("Messages to people need links: give the address of the dashboard, as with --dashboard.")
     if channel.quiet_hours and not _QUIET_HOURS.fullmatch(channel.quiet_hours):
         raise InvalidChannel(
             f"{channel.quiet_hours[:50]!r} is not a valid range of quiet hours: write it as 22:00-07:00."
@@ -177,6 +215,23 @@ def check(channel: NotificationChannel) -> None:
         raise InvalidChannel(f"{channel.time_zone[:50]!r} is not a time zone such as Europe/Berlin.") from error
     if channel.dashboard:
         _check_url(channel.dashboard)
+
+
+def check_personal_address(address: str) -> None:
+    """Raises InvalidChannel unless the text is empty, one e-mail address, or the URL of a chat."""
+    if len(address) > ADDRESS_CHARS_MAX:
+        raise InvalidChannel(f"An address can have {ADDRESS_CHARS_MAX} characters.")
+    if is_url(address):
+        _check_url(address)
+        if format_of(address) is Format.PAGERDUTY:
+            raise InvalidChannel("A form is no incident: give an e-mail address, or the URL of a chat.")
+    elif address:
+        _check_address(address)
+
+
+def is_mail_address(text: str) -> bool:
+    """Returns whether a text is one e-mail address."""
+    return len(text) <= ADDRESS_CHARS_MAX and _ADDRESS.fullmatch(text) is not None
 
 
 def recipients(target: str) -> list[str]:
@@ -231,6 +286,19 @@ def _check_format(channel: NotificationChannel) -> None:
             "PagerDuty needs the integration key of 32 characters: "
             "https://events.pagerduty.com/integration/KEY/enqueue."
         )
+
+
+def _check_oauth(channel: NotificationChannel) -> None:
+    if not channel.oauth:
+        return
+    if not (channel.oauth["client_id"] and channel.oauth["client_secret"]):
+        raise InvalidChannel("OAuth needs the id and the secret of a client.")
+    _check_url(channel.oauth["token_url"])
+    if not is_trusted_url(channel.oauth["token_url"]):
+        raise InvalidChannel("The address for tokens must begin with https://, because it gets the client's secret.")
+    server = parse_smtp(channel.smtp)
+    if not server.username or server.password:
+        raise InvalidChannel("With OAuth, the SMTP server needs a mailbox and no password: smtp://MAILBOX@HOST.")
 
 
 def _check_address(address: str) -> None:

@@ -8,6 +8,7 @@ from email.utils import formatdate
 
 from littlehorse._server.delivery.http_post import post
 from littlehorse._server.delivery.mail import send_mail
+from littlehorse._server.delivery.mail_tokens import MailClient
 from littlehorse._server.delivery.signature import message_id, signed_headers
 from littlehorse._server.notifications.channel import SMTP_PORTS, NotificationChannel, parse_smtp, recipients, sender_of
 from littlehorse._server.notifications.formats import requests_for
@@ -26,7 +27,8 @@ def send(channel: NotificationChannel, message: Message, pending: list[str] | No
         server = parse_smtp(channel.smtp)
         seconds = TRIAL_ACCEPTANCE_SECONDS if message.is_trial else None
         pending = recipients(channel.target) if pending is None else pending
-        return send_mail(server, server.port or SMTP_PORTS[server.scheme], _email(channel, message), pending, seconds)
+        port, client = server.port or SMTP_PORTS[server.scheme], MailClient(**channel.oauth) if channel.oauth else None
+        return send_mail(server, port, _email(channel, message), pending, seconds, client)
     for number, (url, body) in enumerate(requests_for(channel.effective_format, channel.target, message)):
         id = message_id(message.id, number)
         post(url, body, signed_headers(channel.signature, channel.secret, id, int(time.time()), body))

@@ -15,7 +15,7 @@ from typing import Any
 from urllib.parse import parse_qs, quote, urlsplit
 
 from littlehorse._server.notifications.message import PROBLEMS_MAX, Message, Paragraph, plain_text
-from littlehorse._server.notifications.problems import Topic
+from littlehorse._server.notifications.problem import Topic
 from littlehorse._values.converter import dump_json
 
 Json = dict[str, Any]
@@ -99,7 +99,10 @@ def _json(message: Message, paragraphs: Sequence[Paragraph]) -> Json:
         if (problem := paragraph.problem)
     ]
     # Mattermost, Rocket.Chat and others show `text`, each with a syntax of its own.
-    return {"text": _inert(plain_text(paragraphs)), "tenant": message.tenant, "problems": problems}
+    content = {"text": _inert(plain_text(paragraphs)), "tenant": message.tenant, "problems": problems}
+    if message.recipient:
+        content |= {"title": _inert(message.title), "recipient": message.recipient, "address": message.address}
+    return content
 
 
 def _slack(message: Message, paragraphs: Sequence[Paragraph]) -> Json:

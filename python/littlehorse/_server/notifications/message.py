@@ -8,7 +8,7 @@ from datetime import UTC, datetime, tzinfo
 from urllib.parse import urlencode
 from zoneinfo import ZoneInfo
 
-from littlehorse._server.notifications.problems import Problem
+from littlehorse._server.notifications.problem import Problem
 
 # A message describes so many problems, and counts the others.
 PROBLEMS_MAX = 20
@@ -35,6 +35,11 @@ class Message:
     is_trial: bool = False
     # Topic and key of problems that have ended, for PagerDuty. Such a message has no other contents.
     resolved: Sequence[tuple[str, str]] = ()
+    # The user or group of a message about forms and cases, and the address to which a program shall pass it on.
+    recipient: str = ""
+    address: str = ""
+    # Number of further subjects, which have no paragraph in `described`.
+    omitted: int = 0
 
     def paragraphs(self, problems_max: int = PROBLEMS_MAX) -> list[Paragraph]:
         """Returns the paragraphs of the first problems, and one that counts the others."""
@@ -42,8 +47,10 @@ class Message:
             note = "It was requested manually." if self.is_trial else "There are no problems at the moment."
             return [Paragraph((f"{self.title}. {note}",), self.dashboard)]
         shown = list(self.described[:problems_max])
-        further = len(self.described) - len(shown)
+        further = len(self.described) + self.omitted - len(shown)
         count = f"{further} {'further ' if shown else ''}problem{'' if further == 1 else 's'}:"
+        if self.recipient:
+            count = f"{further:,} {'more' if shown else 'in all'}:"
         return [*shown, Paragraph((count,), self.dashboard)] if further else shown
 
 

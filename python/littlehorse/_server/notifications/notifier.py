@@ -16,13 +16,8 @@ from littlehorse._server.errors import RpcError
 from littlehorse._server.notifications.channel import NotificationChannel, recipients, reported_key
 from littlehorse._server.notifications.deferred import DeferredMail, DeferredMails
 from littlehorse._server.notifications.message import PROBLEMS_MAX, Message, compose, compose_resolution
-from littlehorse._server.notifications.problems import (
-    IncompleteSearch,
-    Problem,
-    Topic,
-    deployment_before,
-    find_problems,
-)
+from littlehorse._server.notifications.problem import IncompleteSearch, Problem, Topic
+from littlehorse._server.notifications.problems import deployment_before, find_problems
 from littlehorse._server.services import Services
 
 logger = logger_of(__name__)
@@ -34,7 +29,7 @@ COST_FACTOR = 10
 WAITS_SECONDS = 30.0
 # Interval of the check for finished deliveries.
 DELIVERY_SECONDS = 0.2
-# A problem of queues, waits or servers must exist for this time, so that a restart causes no message.
+# A problem of queues, waits, forms or servers must exist for this time, so that a restart causes no message.
 PERSISTENCE_MS = 60_000
 # An alert is resolved after this time without its problem, so that a flapping problem stays one incident.
 RESOLUTION_MS = 5 * 60_000
@@ -109,6 +104,9 @@ class Notifier:
             present = []
             results = {topic: self._find(tenant, topic) for topic in topics}
             complete |= {(tenant, topic) for topic, (_, is_complete) in results.items() if is_complete}
+            # A search that has failed does not show that a problem has ended.
+            unknown = {(tenant, topic) for topic in topics} - complete
+            found_ms |= {it: since_ms for it, since_ms in self._found_ms.items() if (it.tenant, it.topic) in unknown}
             for problem in (problem for found, _ in results.values() for problem in found):
                 key = _ProblemId(tenant, problem.topic, problem.key)
                 found_ms[key] = self._found_ms.get(key, now_ms)
@@ -159,7 +157,7 @@ class Notifier:
         elif ended := [it for it in channel.alerts() if _ProblemId(key[0], *it) in self._ended][:PROBLEMS_MAX]:
             id = message_id(key, channel.target, channel.last_sent_ms, ended)
             message = compose_resolution(id, key[0], ended, channel.dashboard)
-            self._loop.start(key, partial(_send, channel, message, []), partial(channel.on_resolved, ended))
+            self._loop.start(key, partial(send_message, channel, message, []), partial(channel.on_resolved, ended))
         elif mail := self._deferred.take_due(key, channel.target, now_ms):
             self._send_deferred(key, channel, mail)
         else:
@@ -178,7 +176,7 @@ class Notifier:
             channel.on_sent(new, clock_ms())
             self._deferred.on_attempt(key, DeferredMail(channel.target, message, pending), clock_ms())
 
-        self._loop.start(key, partial(_send, channel, message, pending), on_accepted)
+        self._loop.start(key, partial(send_message, channel, message, pending), on_accepted)
 
     def _send_deferred(self, key: Key, channel: NotificationChannel, mail: DeferredMail) -> None:
         def on_attempt() -> None:
@@ -189,10 +187,11 @@ class Notifier:
             channel.error = str(error)[:ERROR_LENGTH_MAX]
             on_attempt()
 
-        self._loop.start(key, partial(_send, channel, mail.message, mail.pending), on_attempt, on_rejected)
+        self._loop.start(key, partial(send_message, channel, mail.message, mail.pending), on_attempt, on_rejected)
 
 
-def _send(channel: NotificationChannel, message: Message, pending: list[str]) -> str:
+def send_message(channel: NotificationChannel, message: Message, pending: list[str] | None) -> str:
+    """Calls `littlehorse._server.notifications.delivery.send`."""
     # Imported here, so that the modules for e-mail do not delay the start of the server.
     from littlehorse._server.notifications.delivery import send
 

@@ -1,12 +1,11 @@
 """Finds the problems of which operators are notified: new causes of failures, tasks that keep failing or that no
-worker takes, unusually long waits, starts of schedules without a run, and servers that need attention."""
+worker takes, unusually long waits, forms that no person can answer, starts of schedules without a run, and servers that
+need attention."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
-from enum import StrEnum
 from urllib.parse import urlencode
 
 from littlehorse._connection.admin.admin_pb2 import Limit, WfRunRow
@@ -16,20 +15,22 @@ from littlehorse._connection.admin.definition_owners_pb2 import Application
 from littlehorse._connection.admin.owners import stray_advice
 from littlehorse._connection.admin.scheduled_time import local_text
 from littlehorse._connection.admin.schedules import OUTCOMES, is_problem
-from littlehorse._definitions.limit_numbers import is_pause, subjects_of
+from littlehorse._definitions.limit_numbers import is_pause
 from littlehorse._runs.failed_handlers import incidents_of
 from littlehorse._runs.fallback.names import node_title, queue_title
 from littlehorse._runs.outages import Outage, outages_of
 from littlehorse._runs.story import RunData, describe_run, wait_reasons
+from littlehorse._runs.unserved_queues import shortage_of
 from littlehorse._server.cluster.cluster_status import cluster_status
 from littlehorse._server.data_services import Call
 from littlehorse._server.definitions import Kind
-from littlehorse._server.search.acknowledgements import acknowledged, acknowledgement_of
+from littlehorse._server.notifications.problem import IncompleteSearch, Problem, Topic
+from littlehorse._server.notifications.stored_queue import StoredQueue
+from littlehorse._server.notifications.stuck_forms import stuck_forms
+from littlehorse._server.search.acknowledgements import acknowledged, covered_causes, stored_acknowledgement
 from littlehorse._server.search.failed_handlers import find_failed_handlers
-from littlehorse._server.search.metric_windows import task_sums
 from littlehorse._server.search.run_counts import counts_of
 from littlehorse._server.search.schedules import stored_schedules
-from littlehorse._server.search.task_run_search import find_task_runs
 from littlehorse._server.search.wf_run_rows import list_runs
 from littlehorse._server.services import Services
 from littlehorse._server.worker_groups import stray_workers
@@ -38,12 +39,9 @@ from littlehorse.model import (
     COMPLETED,
     ERROR,
     RUNNING,
-    TASK_RUNNING,
     TASK_SCHEDULED,
     LHStatus,
-    SearchTaskRunRequest,
     SearchWfRunRequest,
-    TaskStatus,
     WfSpec,
 )
 
@@ -52,8 +50,6 @@ DAY_MS = 24 * 60 * 60 * 1000
 OUTAGE_ABSENCE_MS = 10 * 60 * 1000
 # Failures within this time, as on the start page of the dashboard.
 FAILURE_DAYS = 7
-# A task waits longer than this before its queue is a problem. Workers may restart meanwhile.
-UNSERVED_MS = 2 * 60 * 1000
 # A deployment is named if a cause of failures began within this time after it.
 DEPLOYMENT_EFFECT_MS = 60 * 60 * 1000
 # A run waits unusually long if it takes this many times as long as the slowest of the latest completed ones, of which
@@ -67,42 +63,6 @@ _TEXT_LENGTH_MAX = 500
 _PARENTHESES = re.compile(r" \([^()]*\)")
 
 
-class Topic(StrEnum):
-    """Kinds of problems, which a channel can select."""
-
-    FAILURES = "failures"
-    QUEUES = "queues"
-    WAITS = "waits"
-    SCHEDULES = "schedules"
-    SERVERS = "servers"
-
-
-class IncompleteSearch(Exception):
-    """The problems that were yielded exist, but there may be others."""
-
-
-@dataclass(frozen=True, slots=True)
-class Problem:
-    """One cause, of which operators are notified once.
-
-    `key` identifies the cause, `page` is the address of the dashboard's page that shows it. The problem began at
-    `first_ms` and still existed at `last_ms`. `after` names the deployment before it, for a message.
-
-    For the topic FAILURES, the first line of `key` is the name of the workflow, which `deployment_before` reads.
-    """
-
-    topic: Topic
-    key: str
-    title: str
-    text: str
-    page: str
-    first_ms: int
-    last_ms: int
-    after: str = ""
-    absence_ms: int | None = None
-    """The time after which it is a new problem if it returns, instead of the time of its topic."""
-
-
 def find_problems(services: Services, tenant: str, topic: Topic) -> Iterator[Problem]:
     """Yields the present problems of a tenant, or those of the servers. May end with IncompleteSearch."""
     return _FINDERS[topic](services, tenant)
@@ -114,12 +74,13 @@ def _failures(services: Services, tenant: str) -> Iterator[Problem]:
     missing = services.unreadable_shards()
     totals = services.failure_counts.by_cause(services, tenant, None, first_day, missing)
     known = acknowledged(services, tenant)
+    covered = covered_causes(services, tenant, totals.causes, missing)
     for cause, count in totals.causes.items():
-        is_known = acknowledgement_of(cause, known, first_ms=count.first_ms, last_ms=count.last.ended_ms)
-        if cause.status != ERROR or is_known:
+        if cause.status != ERROR or cause in covered:
             continue
         fields = {"workflow": cause.wf_spec, "status": "ERROR", "step": cause.step, "cause": cause.cause}
         runs = "" if count.runs == 1 else f" ({count.runs:,} runs)"
+        ended = stored_acknowledgement(cause, known)
         yield Problem(
             Topic.FAILURES,
             "\n".join((*fields.values(), cause.failure_name)),
@@ -128,6 +89,7 @@ def _failures(services: Services, tenant: str) -> Iterator[Problem]:
             _page("runs", fields | {"cause": cause.id}),
             count.first_ms,
             count.last.ended_ms,
+            acknowledged_ms=0 if ended is None else ended.at_ms,
         )
     failing = services.failing_tasks.of_tenant(services, tenant, missing)
     yield from (_outage(it, services.clock_ms()) for it in outages_of(failing.tasks) if not it.is_acknowledged)
@@ -216,51 +178,26 @@ def _stray_workers(services: Services, tenant: str) -> Iterator[Problem]:
 
 
 def _unserved_queues(services: Services, tenant: str) -> Iterator[Problem]:
-    """Yields the TaskDefs whose tasks wait while no worker takes or executes one, or none fits the oldest."""
+    """Yields the queues that the start page shows without a worker (08/E-8283)."""
     now = services.clock_ms()
-    waiting = {}
-    for stored in services.definitions.all(Kind.TASK_DEF, tenant):
-        oldest = _first_scheduled_ms(services, tenant, stored.name, TASK_SCHEDULED)
-        if oldest is not None and now - oldest >= UNSERVED_MS:
-            waiting[stored.name] = oldest
     limits = [Limit.FromString(stored.value) for stored in services.definitions.all(Kind.LIMIT, tenant)]
     paused = {limit.task for limit in limits if is_pause(limit.name)}
-    for name, since in waiting.items():
-        if name in paused:
+    for stored in services.definitions.all(Kind.TASK_DEF, tenant):
+        queue = StoredQueue(services, tenant, stored.name, limits)
+        oldest = None if queue.name in paused else queue.first(TASK_SCHEDULED)
+        if oldest is None or (shortage := shortage_of(queue, now)) is None:
             continue
-        # A limit of starts lets tasks wait for a whole period, although workers are idle.
-        period_ms = max((limit.period_ms for limit in limits if ("task", name) in subjects_of(limit)), default=0)
-        sums = task_sums(services, tenant, [name], now - UNSERVED_MS - period_ms, now)
-        has_started = sums[name].task.taskattempt_scheduled_to_running.count > 0
-        decline_reason, title = _decline_reason(services, tenant, name), queue_title(name)
-        if not decline_reason and (
-            has_started or _first_scheduled_ms(services, tenant, name, TASK_RUNNING) is not None
-        ):
-            continue
-        advice = decline_reason[:_TEXT_LENGTH_MAX] or f"Start a worker for {title}"
-        text = f"The oldest one has waited for {duration_text(now - since)}. {advice}."
+        title = queue_title(queue.name)
+        advice = shortage.decline_reason[:_TEXT_LENGTH_MAX] or f"Start a worker for {title}"
         yield Problem(
             Topic.QUEUES,
-            name,
-            f"No worker {'fits some' if decline_reason else 'takes the'} tasks of {title}",
-            text,
-            _page("tasks", {"name": name}),
-            since,
+            queue.name,
+            f"No worker {'fits some' if shortage.decline_reason else 'takes the'} tasks of {title}",
+            f"The oldest one has waited for {duration_text(now - oldest.scheduled_ms)}. {advice}.",
+            _page("tasks", {"name": queue.name}),
+            oldest.scheduled_ms,
             now,
         )
-
-
-def _decline_reason(services: Services, tenant: str, task_def: str) -> str:
-    """Returns why a worker has declined the oldest waiting task (04/E-1300); nothing if none has."""
-    request = SearchTaskRunRequest(task_def_name=task_def, status=TASK_SCHEDULED, limit=1)
-    rows = find_task_runs(services, tenant, request, is_exact=False, with_task_runs=True).rows
-    return next((row.task_run.attempts[-1].error.message for row in rows if row.task_run.attempts), "")
-
-
-def _first_scheduled_ms(services: Services, tenant: str, task_def: str, status: TaskStatus) -> int | None:
-    """Returns when the oldest TaskRun in this status was scheduled; None if there is none."""
-    request = SearchTaskRunRequest(task_def_name=task_def, status=status, limit=1)
-    return next((row.scheduled_ms for row in find_task_runs(services, tenant, request, is_exact=False).rows), None)
 
 
 def _long_waits(services: Services, tenant: str) -> Iterator[Problem]:
@@ -308,6 +245,15 @@ def _started(row: WfRunRow) -> int:
     return int(row.wf_run.start_time.ToMilliseconds())
 
 
+def _forms(services: Services, tenant: str) -> Iterator[Problem]:
+    survey = services.surveys.of_tenant(services, services.inbox_summaries, tenant)
+    for stuck in stuck_forms(services, tenant, survey):
+        page = _page("inbox", {"run": run_name(stuck.id.wf_run_id), "task": stuck.id.user_task_guid})
+        yield Problem(Topic.FORMS, stuck.key, stuck.title, stuck.text, page, stuck.since_ms, services.clock_ms())
+    if not survey.is_complete:
+        raise IncompleteSearch
+
+
 def _schedules(services: Services, tenant: str) -> Iterator[Problem]:
     """Yields the schedules whose starts were skipped, were missed or have failed within a day, once for each."""
     since_ms = services.clock_ms() - DAY_MS
@@ -343,6 +289,7 @@ _FINDERS: dict[Topic, Callable[[Services, str], Iterator[Problem]]] = {
     Topic.FAILURES: _failures,
     Topic.QUEUES: _queues,
     Topic.WAITS: _long_waits,
+    Topic.FORMS: _forms,
     Topic.SCHEDULES: _schedules,
     Topic.SERVERS: _servers,
 }

@@ -37,9 +37,12 @@ def take(services: Services, _call: Call, request: BackupRequest) -> BackupRespo
     if is_bucket:
         backup = services.upload_backup(directory, request.kept_until_ms)
         services.backup_list.add(BackupEntry(backup.address, created_ms, request.kept_until_ms), backup.deleted)
-        return BackupResponse(directory=backup.address, bytes=backup.size)
-    size = services.back_up(Path(directory))
-    services.backup_list.add(BackupEntry(directory, created_ms, request.kept_until_ms))
+        directory, size = backup.address, backup.size
+    else:
+        size = services.back_up(Path(directory))
+        services.backup_list.add(BackupEntry(directory, created_ms, request.kept_until_ms))
+    if services.erasures is not None:  # the backup may have begun before an erasure
+        services.erasures.step()
     return BackupResponse(directory=directory, bytes=size)
 
 
@@ -54,7 +57,10 @@ def list_all(services: Services, _call: Call, _request: ListBackupsRequest) -> L
         if archive.servers:
             first_ms = min((part.first_ms for part in archive.servers if part.first_ms), default=0)
             entries.append(BackupEntry(archive.directory, first_ms, kept_until_ms))
-    return ListBackupsResponse(backups=[StoredBackup(**asdict(entry)) for entry in entries])
+    errors = {} if services.erasures is None else services.erasures.errors
+    return ListBackupsResponse(
+        backups=[StoredBackup(**asdict(it), erasure_error=errors.get(it.directory, "")) for it in entries]
+    )
 
 
 def set_archive(services: Services, _call: Call, request: SetArchiveRequest) -> ArchiveStatus:

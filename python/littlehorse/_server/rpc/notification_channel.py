@@ -22,8 +22,19 @@ from littlehorse._server.definitions import Kind, MetadataChange, StoredDefiniti
 from littlehorse._server.delivery.errors import DeliveryRejected
 from littlehorse._server.delivery.signature import message_id, new_secret
 from littlehorse._server.errors import Code, RpcError, invalid, not_found
-from littlehorse._server.notifications.channel import InvalidChannel, NotificationChannel, check, is_url
+from littlehorse._server.notifications.channel import (
+    PEOPLE,
+    PEOPLE_VERSION,
+    InvalidChannel,
+    NotificationChannel,
+    check,
+    is_url,
+    people_channels,
+)
 from littlehorse._server.notifications.message import compose_trial
+from littlehorse._server.notifications.problem import Topic
+from littlehorse._server.permissions import is_admin_call
+from littlehorse._server.rpc.definitions.store_definition import require_upgraded_members
 from littlehorse._server.rpc.principal import expect_admin
 from littlehorse._server.rpc.receiver_settings import choose_signature
 from littlehorse._server.services import Services
@@ -36,6 +47,8 @@ def put(services: Services, call: Call, request: PutNotificationChannelRequest) 
     """
     expect_admin(services, call, MetadataChange(None))
     check_name(request.name, "notification channel")
+    if request.HasField("oauth") or not {PEOPLE, Topic.FORMS}.isdisjoint(request.topics):
+        require_upgraded_members(services, PEOPLE_VERSION, "This channel is not possible")
 
     def evaluate() -> MetadataChange[NotificationChannel]:
         stored = services.definitions.get(Kind.NOTIFICATION_CHANNEL, call.tenant, request.name)
@@ -52,6 +65,9 @@ def put(services: Services, call: Call, request: PutNotificationChannelRequest) 
             check(channel)
         except InvalidChannel as error:
             raise invalid(str(error)) from error
+        other = people_channels(services).get(call.tenant, channel)
+        if PEOPLE in channel.topics and other.name != channel.name:
+            raise invalid(f"The channel {other.name} already has the topic {PEOPLE}, and one is enough.")
         change = MetadataChange(channel)
         expect_admin(services, call, change)
         key = services.definitions.key(Kind.NOTIFICATION_CHANNEL, call.tenant, request.name)
@@ -81,6 +97,10 @@ def _changed(
         dashboard=request.dashboard or dashboard_url,
         format=request.format,
     )
+    if request.HasField("oauth"):
+        channel.oauth = {field.name: getattr(request.oauth, field.name) for field in request.oauth.DESCRIPTOR.fields}
+    elif before is not None and channel.smtp and not request.smtp:
+        channel.oauth = before.oauth
     if before is not None and before.target == target:
         channel.reported, channel.sent, channel.last_sent_ms = before.reported, before.sent, before.last_sent_ms
         channel.format = request.format or before.format
@@ -114,19 +134,11 @@ def send_trial(services: Services, call: Call, request: TestNotificationChannelR
     try:
         reason = send(channel, compose_trial(message_id(uuid.uuid4()), call.tenant, channel.dashboard))
     except DeliveryRejected as error:
-        reason = f"{error}: {error.body}" if error.body and _is_admin(services, call) else str(error)
+        # Only an admin may read responses from addresses that only the server can reach.
+        reason = f"{error}: {error.body}" if error.body and is_admin_call(services, call) else str(error)
     if reason:
         raise RpcError(Code.FAILED_PRECONDITION, f"The trial message to {channel.name} failed: {reason[:500]}.")
     return Empty()
-
-
-def _is_admin(services: Services, call: Call) -> bool:
-    """Returns whether the caller may read responses from addresses that only the server can reach."""
-    try:
-        expect_admin(services, call, MetadataChange(None))
-    except RpcError:
-        return False
-    return True
 
 
 def _existing(services: Services, call: Call, name: str) -> StoredDefinition:

@@ -17,6 +17,8 @@ from google.protobuf.unknown_fields import UnknownFieldSet
 from littlehorse import model
 from littlehorse._connection.admin import admin_pb2 as admin
 from littlehorse._connection.admin import definition_owners_pb2 as owners
+from littlehorse._connection.admin import legal_holds_pb2 as holds
+from littlehorse._connection.admin import people_pb2
 from littlehorse._connection.admin import signed_forms_pb2 as signed_forms
 from littlehorse._connection.admin import task_queue_pb2 as task_queue
 from littlehorse._connection.admin import workflow_code_pb2 as code
@@ -35,6 +37,7 @@ from littlehorse._server.rpc import (
     metrics,
     notification_channel,
     on_call,
+    people,
     principal,
     quota,
     repair,
@@ -60,6 +63,7 @@ from littlehorse._server.rpc.definitions.store_definition import MACHINE_VERSION
 from littlehorse._server.rpc.definitions.unknown_fields import UnknownFields
 from littlehorse._server.rpc.runs import (
     inbox,
+    legal_holds,
     node_run,
     purge,
     retries,
@@ -168,6 +172,7 @@ ADMIN_TABLE = {
     "CreateRepair": RpcEntry(admin.CreateRepairRequest, repair.create, is_strict=True),
     "DeleteLimit": RpcEntry(admin.DeleteLimitRequest, limit.delete),
     "DeleteNotificationChannel": RpcEntry(admin.DeleteNotificationChannelRequest, notification_channel.delete),
+    "DeletePerson": RpcEntry(people_pb2.PersonName, people.delete),
     "DeleteSavedView": RpcEntry(admin.DeleteSavedViewRequest, saved_view.delete),
     "DeleteSignatures": RpcEntry(signed_forms.DeleteSignaturesRequest, signatures.delete, is_strict=True),
     "DeleteWebhook": RpcEntry(admin.DeleteWebhookRequest, changes.delete_webhook),
@@ -178,20 +183,25 @@ ADMIN_TABLE = {
     "GetArchive": RpcEntry(admin.GetArchiveRequest, backup.get_archive),
     "GetInboxTask": RpcEntry(model.UserTaskRunId, inbox.get),
     "GetLimit": RpcEntry(admin.GetLimitRequest, limit.get),
+    "GetPerson": RpcEntry(people_pb2.PersonName, people.get),
     "GetRepair": RpcEntry(admin.GetRepairRequest, repair.get),
     "GetTaskDefSchema": RpcEntry(model.TaskDefId, task_def_schema.get),
     "GetWfSpecCode": RpcEntry(model.WfSpecId, wf_spec_code.get),
     "GetWfSpecSource": RpcEntry(admin.GetWfSpecSourceRequest, wf_spec_source.get),
     "Join": RpcEntry(admin.JoinRequest, cluster.join),
+    "LiftLegalHold": RpcEntry(holds.LiftLegalHoldRequest, legal_holds.lift, is_strict=True),
     "ListBackups": RpcEntry(admin.ListBackupsRequest, backup.list_all),
+    "ListCases": RpcEntry(people_pb2.ListCasesRequest, people.list_cases),
     "ListChildWorkflows": RpcEntry(admin.ListChildWorkflowsRequest, wf_spec.list_children),
     "ListFailedHandlers": RpcEntry(admin.ListFailedHandlersRequest, wf_run.failed_handlers),
     "ListFailingTasks": RpcEntry(task_queue.ListFailingTasksRequest, retries.list_failing),
+    "ListLegalHolds": RpcEntry(holds.ListLegalHoldsRequest, legal_holds.list_all),
     "ListLimits": RpcEntry(admin.ListLimitsRequest, limit.list_all),
     "ListNotificationChannels": RpcEntry(admin.ListNotificationChannelsRequest, notification_channel.list_all),
     "ListOldestTasks": RpcEntry(model.SearchTaskRunRequest, search_task_run.rows),
     "ListOldestWfRuns": RpcEntry(model.SearchWfRunRequest, wf_run.oldest_rows),
     "ListOwners": RpcEntry(owners.ListOwnersRequest, ownership.list_all),
+    "ListPeople": RpcEntry(people_pb2.ListPeopleRequest, people.list_all),
     "ListRepairs": RpcEntry(admin.ListRepairsRequest, repair.list_all),
     "ListSavedViews": RpcEntry(admin.ListSavedViewsRequest, saved_view.list_all),
     "ListSchedules": RpcEntry(admin.ListSchedulesRequest, scheduled_wf_run.rows, is_strict=True),
@@ -201,9 +211,11 @@ ADMIN_TABLE = {
     "ListWorkflowCalls": RpcEntry(owners.ListWorkflowCallsRequest, wf_spec.list_calls),
     "PieceOfCopy": RpcEntry(admin.PieceOfCopyRequest, cluster.piece_of_copy),
     "PauseTask": RpcEntry(task_queue.PauseTaskRequest, limit.pause_task),
+    "PlaceLegalHold": RpcEntry(holds.PlaceLegalHoldRequest, legal_holds.place, is_strict=True),
     "PurgeTask": RpcEntry(task_queue.PurgeTaskRequest, purge.purge_task, is_strict=True),
     "PutLimit": RpcEntry(admin.Limit, limit.put, is_strict=True),
     "PutNotificationChannel": RpcEntry(admin.PutNotificationChannelRequest, notification_channel.put, is_strict=True),
+    "PutPerson": RpcEntry(people_pb2.PutPersonRequest, people.put, is_strict=True),
     "PutSavedView": RpcEntry(admin.PutSavedViewRequest, saved_view.put, is_strict=True),
     "PutTaskDefWithSchema": RpcEntry(PutTaskDefWithSchemaRequest, task_def_schema.put),
     "PutWebhook": RpcEntry(admin.PutWebhookRequest, changes.put_webhook, is_strict=True),
@@ -212,6 +224,8 @@ ADMIN_TABLE = {
     "PutWorkerTrust": RpcEntry(code.PutWorkerTrustRequest, wf_spec_code.put_worker_trust),
     "ReadChanges": RpcEntry(admin.ReadChangesRequest, changes.read, is_strict=True),
     "ReadDefinitions": RpcEntry(owners.ReadDefinitionsRequest, bulk_reads.read),
+    "ReadHeldHistory": RpcEntry(holds.ReadHeldHistoryRequest, legal_holds.read_history),
+    "RecordSignIn": RpcEntry(people_pb2.RecordSignInRequest, people.record_sign_in),
     "RemoveServer": RpcEntry(admin.RemoveServerRequest, cluster.remove_server),
     "ResumeTask": RpcEntry(task_queue.ResumeTaskRequest, limit.resume_task),
     "RetryTaskNow": RpcEntry(task_queue.RetryTaskNowRequest, retries.retry_task, is_strict=True),

@@ -43,6 +43,10 @@ class EquivalentTexts:
         found = [text for text in sorted(self._decimals) if keys.has_prefix(text.encode() + TEXT_END)]
         return [_TEXT + text for text in (*found, *sorted(self._names(keys, "", self._name) if self._name else ()))]
 
+    def decimal_texts(self) -> list[str]:
+        """Returns all texts of the number, whether or not they occur."""
+        return [_TEXT + text for text in self._decimals]
+
     def _names(self, keys: _Keys, start: str, rest: str) -> Iterator[str]:
         """Yields the spellings of the name in the index that begin with `start`, after which `rest` is to come."""
         if not rest:

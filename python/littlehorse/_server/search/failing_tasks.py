@@ -1,7 +1,7 @@
 """Finds the tasks whose attempts keep failing while their runs go on (04/E-4800 to E-4802, E-5470).
 
 The verdict follows from the stored TaskRuns alone, which this module names calls. So it survives a restart during a
-long backoff, and costs a successful task nothing. Only a sample of the calls is read, however many there are.
+long backoff, and costs a successful task no write. Only a sample of the calls is read, however many there are.
 
 A call is retrying if it has failed attempts and is still open. It is caught if it has failed for good, but its run is
 still open. A task keeps failing if its failures have lasted for some time, and either of these holds:
@@ -12,6 +12,8 @@ still open. A task keeps failing if its failures have lasted for some time, and 
 `_TaskSample.verdict` tests the two conditions in this order, with `_keep_failing` and `_failing_among_latest`. A
 *finished* call has a result or a business exception, so both count as successes. A *series* is a number of calls that
 were made one after another.
+
+A task that has a retrying call, but does not keep failing, is only named as *retrying* (04/E-4803).
 """
 
 from __future__ import annotations
@@ -88,6 +90,8 @@ _VERDICT_SECONDS = 600
 _SCRAPE_SECONDS = 4
 """Time after which the reads for a metric fail. Prometheus gives up after ten seconds by default."""
 _RUNS_NAMED = 5
+_GLANCE_CALLS = 3
+"""Calls of each open status that are read to tell whether a task is retrying. Healthy tasks pay for them too."""
 
 _OPEN = (TASK_PENDING, TASK_SCHEDULED, TASK_RUNNING)
 _FINISHED = (TASK_SUCCESS, TASK_EXCEPTION)
@@ -110,12 +114,20 @@ class _RetryingCall:
     is_caught: bool
 
 
+@dataclass(frozen=True, slots=True)
+class _Verdict:
+    """The result of examining a task. At most one of the two descriptions is set."""
+
+    failing: FailingTask | None
+    retrying: FailingTask | None
+
+
 class FailingTasks:
     """The latest verdict on each task."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._verdicts: dict[TaskName, tuple[float, FailingTask | None]] = {}
+        self._verdicts: dict[TaskName, tuple[float, _Verdict]] = {}
         """With the monotonic time of their examination."""
 
     def of_tenant(self, services: DataServices, tenant: str, unreadable: Collection[int]) -> ListFailingTasksResponse:
@@ -123,8 +135,9 @@ class FailingTasks:
         names = [(tenant, stored.name) for stored in services.definitions.all(Kind.TASK_DEF, tenant)]
         with open_stores(services, is_exact=False, without=unreadable) as views:
             verdicts = self._examine(services, names, views)
-        tasks = sorted(filter(None, verdicts.values()), key=lambda task: -task.calls)
+        tasks = sorted(filter(None, (it.failing for it in verdicts.values())), key=lambda task: -task.calls)
         found = ListFailingTasksResponse(tasks=tasks, is_partial=bool(unreadable) or len(verdicts) < len(names))
+        found.retrying.extend(filter(None, (verdicts[name].retrying for name in sorted(verdicts))))
         known = acknowledged(services, tenant) if tasks else {}
         for task in found.tasks:
             cause = Cause("", RUNNING, task.task, "", task.cause)
@@ -140,18 +153,20 @@ class FailingTasks:
         with ExitStack() as stack:
             views = {shard: stack.enter_context(services.stores[shard].view(until)) for shard in shards}
             verdicts = self._examine(services, names, views)
-        return {name: verdict.calls for name, verdict in verdicts.items() if verdict is not None}
+        return {name: it.failing.calls for name, it in verdicts.items() if it.failing is not None}
 
     def _examine(
         self, services: DataServices, names: Collection[TaskName], views: dict[int, View]
-    ) -> dict[TaskName, FailingTask | None]:
+    ) -> dict[TaskName, _Verdict]:
         """Renews the oldest verdicts. The result lacks the tasks that have no verdict yet."""
         began = time.monotonic()
         with self._lock:
             self._verdicts = {name: it for name, it in self._verdicts.items() if began - it[0] < _VERDICT_SECONDS}
             in_turn = sorted(names, key=lambda name: self._verdicts.get(name, (0.0, None))[0])
         for examined, (tenant, task) in enumerate(in_turn, 1):
-            verdict = _TaskSample(services, RunIndex(services, tenant, views), task).verdict()
+            sample = _TaskSample(services, RunIndex(services, tenant, views), task)
+            failing = sample.verdict()
+            verdict = _Verdict(failing, None if failing else sample.as_retrying())
             with self._lock:
                 self._verdicts[tenant, task] = time.monotonic(), verdict
             if examined >= EXAMINED_TASKS_MIN and time.monotonic() - began > EXAMINATION_SECONDS:
@@ -193,6 +208,14 @@ class _TaskSample:
         if not any(call.first_ms <= self._persistent_ms for call in earlier):
             return None
         return self._describe(list({(call.run, call.guid): call for call in earlier + present}.values()))
+
+    def as_retrying(self) -> FailingTask | None:
+        """Names the task if a call is retrying. A retry keeps its place in the index, so it is among the oldest."""
+        entries = [entry for status in _OPEN for entry in self._entries([status], TimeRange(), most=_GLANCE_CALLS)]
+        # The oldest pending calls may be the withdrawn ones of stopped runs.
+        entries += self._entries([TASK_PENDING], TimeRange(), newest_first=True, most=_GLANCE_CALLS) if entries else []
+        workflows = {call.workflow for call in self._retrying(entries) if not call.is_caught}
+        return FailingTask(task=self._task, workflows=sorted(workflows)) if workflows else None
 
     def _keep_failing(self, suspects: Sequence[FoundEntry]) -> bool:
         """Judges the calls that the server still retries."""

@@ -56,11 +56,14 @@ class Index(IntEnum):
     WORKFLOW_EVENT = 21
     USER_TASK_RUN = 30
     CORRELATED_EVENT = 50
+    TAKEN_EVENTS = 51
     SCHEDULED_WF_RUN = 60
     TITLE = 70
     FAILED_HANDLER = 71
     RUN_VALUE = 72
     SIGNATURE = 80
+    LEGAL_HOLD = 81
+    CASE = 90
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,6 +12,7 @@ from littlehorse._runs.titles import has_title, stored_title, title_of, title_te
 from littlehorse._server.data_services import DataServices
 from littlehorse._server.definitions import Kind
 from littlehorse._server.errors import invalid
+from littlehorse._server.search import masked_index
 from littlehorse._server.search.paging import bad_page_is_invalid, limit_of
 from littlehorse._server.search.run_index import Index, RunIndex, decode, requested_times
 from littlehorse._server.search.wf_run_search import RunSelection
@@ -76,8 +77,11 @@ class TitleSearch:
         yield from heapq.merge(*(self._unindexed(shard, start) for shard in shards), key=lambda found: found.position)
 
     def _indexed(self, shard: int, terms: set[str], start: Position) -> Iterator[_Candidate]:
-        prefixes = [self._index.prefix(Index.TITLE, term) for term in sorted(terms)]
-        sources = [partial(self._index.entries_in, shard, [each], self._times, newest_first=True) for each in prefixes]
+        key = masked_index.index_key(self._services.keys, self._index.view(shard))
+        # While a server converts its data, some runs have the term and some its digest.
+        forms = [[term] if key is None else [term, masked_index.digest_of(key, term)] for term in sorted(terms)]
+        prefixes = [[self._index.prefix(Index.TITLE, text) for text in texts] for texts in forms]
+        sources = [partial(self._index.entries_in, shard, each, self._times, newest_first=True) for each in prefixes]
         for entries in intersect(list(sources), start, newest_first=True):
             if (row := self._row_of(entries[0])) is not None:
                 yield _Candidate(entries[0].position, b"", row)

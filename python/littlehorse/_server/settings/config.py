@@ -88,6 +88,15 @@ SETTINGS: tuple[Setting, ...] = (
         "Read all tables after the start and once a day, to find damage early.",
     ),
     Setting(
+        "encryption_key_file", "FILE", None, Path, "file",
+        "Encrypt the data and the backups with the first key in this file. Further lines have earlier keys. The server "
+        "reads the file again when it changes.",
+    ),
+    Setting(
+        "encryption_key_command", "COMMAND", None, str, "shell command",
+        "A command that prints such keys, for example from a key service. The server runs it once a minute.",
+    ),
+    Setting(
         "threads", "N", None, partial(parse_count, THREADS_MAX), "count",
         "Number of threads that shards and connections are spread over. More threads than shards bring little "
         "benefit. Unset = half of the processors that the process may use, at least 1.",
@@ -163,6 +172,8 @@ class ServerConfig:
     shards: int | None
     split: bool
     scrub: bool
+    encryption_key_file: Path | None
+    encryption_key_command: str | None
     threads: int | None
     memory_limit: int | None
     max_connections: int
@@ -334,7 +345,7 @@ def _source_priority(setting: Setting, given: Mapping[str, Any], sources: Sequen
 
 
 def _is_secret(setting: Setting) -> bool:
-    return any(word in setting.name for word in ("secret", "password"))
+    return any(word in setting.name for word in ("secret", "password", "command"))
 
 
 def _default(setting: Setting) -> Any:

@@ -1,4 +1,4 @@
-"""Records the damage of a server, and says what helps (decision 061)."""
+"""Records the damage of a server, and says what helps (decision 028)."""
 
 from __future__ import annotations
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import errno
 import os
 import shutil
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from pathlib import Path
@@ -16,41 +16,73 @@ from pathlib import Path
 from littlehorse._process.loggers import logger_of
 from littlehorse._server import engine
 from littlehorse._server.errors import CopyError, DamagedCopy
-from littlehorse._server.storage.data_dir import RESTORING, DataDir, is_bystander
+from littlehorse._server.storage.data_dir import ERASURES, RESTORING, DataDir, is_bystander
 from littlehorse._server.storage.doctor import examine, problems
 from littlehorse._server.storage.file_permissions import ROOT, hide_directory, private_files
-from littlehorse.shard.durable import sync, sync_file
+from littlehorse._server.storage.key_source import store_folders, wrap_data_keys
+from littlehorse.shard import keyring
+from littlehorse.shard.durable import sync, sync_file, write_file
+from littlehorse.shard.encrypted_files import encrypted_chunks, plain_chunks
+from littlehorse.shard.scratch import scratch_directory
 from littlehorse.shard.store import ERASED_MARKER, Store, StoreMemory
 from littlehorse.shard.store_errors import DataDamaged
 
 logger = logger_of(__name__)
 
-# Size of each synced write: larger ones would delay the log syncs of a running server on the same disk.
-CHUNK_BYTES = 4 << 20
 # Left free on the disk of a copy, which may be that of a running server: servers reject work when space is low.
 FREE_SPACE_MIN_BYTES = 256 << 20
 UNFINISHED = ".unfinished"
 # RocksDB files that a copy does not need: the lock and the text logs.
 EXCLUDED_FILES = ("LOCK", "LOG")
+# File of an encrypted backup with the id of its key.
+KEY_FILE = "KEY"
 
 
 def back_up(data_dir: Path, target: Path) -> int:
     """Makes a backup of a stopped server's directory; returns its bytes. Raises CopyError, and leaves no files then."""
     with as_copy_errors(), staging_directory(target) as unfinished:
-        _copy(data_dir, unfinished, as_backup=True)
-        set_owner_like(unfinished, data_dir)
-        check(unfinished)
+        if keyring.current_id() is None:
+            fill_backup(data_dir, unfinished)
+        else:
+            with scratch_directory("backup", beside=unfinished) as folder:
+                fill_backup(data_dir, Path(folder))
+                copy_encrypted(Path(folder), unfinished, lambda: None)
+            set_owner_like(unfinished, data_dir)
         return size_of(unfinished)
 
 
-def restore(backup: Path, data_dir: Path) -> int:
-    """Creates a data directory from a backup; returns its bytes. Raises CopyError, and leaves no files then.
+def fill_backup(data_dir: Path, backup: Path) -> None:
+    """Writes and checks a backup of a stopped server, whose files are not encrypted yet. Raises CopyError, OSError."""
+    _copy(data_dir, backup, as_backup=True)
+    if (data_dir / ERASURES).exists():  # it was restored, and no server has run on it
+        copy_store(data_dir / ERASURES, backup / ERASURES, lambda: None)
+    wrap_data_keys(backup)
+    set_owner_like(backup, data_dir)
+    check(backup)
 
-    `data_dir` must not exist or must be empty, like the mount point of a new disk.
-    """
-    with as_copy_errors(), new_data_dir(data_dir, backup) as unfinished:
-        _copy(backup, unfinished, as_backup=False)
-        return size_of(unfinished)
+
+def copy_encrypted(backup: Path, target: Path, check_cancelled: Callable[[], None]) -> None:
+    """Copies a checked backup into an empty directory, and encrypts the files of its stores. Its log is encrypted."""
+    require_space(target, size_of(backup))
+    stores = set(store_folders(backup))
+    for folder, _, names in backup.walk():
+        copy = target / folder.relative_to(backup)
+        copy.mkdir(exist_ok=True)
+        for name in names:
+            if folder not in stores:
+                _write_chunks(copy / name, plain_chunks(folder / name), check_cancelled)
+            elif not name.startswith(EXCLUDED_FILES):
+                _write_chunks(copy / name, encrypted_chunks(folder / name), check_cancelled)
+                for _ in plain_chunks(copy / name):  # reading it back checks it
+                    check_cancelled()
+    write_file(target / KEY_FILE, f"{keyring.current_id()}\n")
+    for folder, _, _ in target.walk():
+        sync(folder)
+
+
+def fill_from_backup(backup: Path, unfinished: Path) -> None:
+    """Writes the content of a new data directory. Raises CopyError and OSError."""
+    _copy(backup, unfinished, as_backup=False)
 
 
 def log_origin(data_dir: Path) -> None:
@@ -89,6 +121,7 @@ def new_data_dir(data_dir: Path, original: Path) -> Iterator[Path]:
         with private_files():
             unfinished.mkdir()
             yield unfinished
+            wrap_data_keys(unfinished)
         check(unfinished)
         set_owner_like(data_dir, original if is_new else data_dir)
         # The identity comes last: without it, no server accepts the directory.
@@ -186,17 +219,17 @@ def require_space(target: Path, needed: int) -> None:
 
 
 def copy_store(original: Path, copy: Path, check_cancelled: Callable[[], None]) -> None:
-    """Copies the files of one store that is not in use."""
+    """Copies the files of one store that is not in use. Those of an encrypted backup are decrypted."""
     copy.mkdir(parents=True)
     for file in sorted(original.iterdir()):
         if not file.name.startswith(EXCLUDED_FILES):
-            _copy_file(file, copy / file.name, check_cancelled)
+            _write_chunks(copy / file.name, plain_chunks(file), check_cancelled)
     sync(copy)
 
 
-def _copy_file(source: Path, target: Path, check_cancelled: Callable[[], None]) -> None:
-    with source.open("rb") as original, target.open("xb") as copy:
-        while chunk := original.read(CHUNK_BYTES):
+def _write_chunks(target: Path, chunks: Iterable[bytes], check_cancelled: Callable[[], None]) -> None:
+    with target.open("xb") as copy:
+        for chunk in chunks:
             copy.write(chunk)
             copy.flush()
             sync_file(copy.fileno())

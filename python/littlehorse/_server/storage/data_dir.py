@@ -19,6 +19,8 @@ RESTORING = "restore.unfinished"
 JOINING = "join.unfinished"
 # Temporary directory for the damaged data of a server, until it has joined its cluster again.
 SETTING_ASIDE = "set-aside.unfinished"
+# The records of erasures: beside backups, and in a restored directory until its server has repeated them.
+ERASURES = "lh-erasures"
 # What a server that joins gets; the identity comes last.
 DATA_PARTS = ("log", "meta", "shards", "IDENTITY")
 

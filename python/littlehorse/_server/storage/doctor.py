@@ -10,7 +10,7 @@ from littlehorse._server.errors import CopyError
 from littlehorse._server.storage import backup_pieces, file_permissions
 from littlehorse._server.storage.data_dir import DataDir, require_shard_count
 from littlehorse.shard.store import Store, StoreMemory
-from littlehorse.shard.store_errors import DataDamaged
+from littlehorse.shard.store_errors import DataDamaged, MissingKey
 
 # Every block is read once, so a small cache is enough.
 CACHE_BYTES = 64 << 20
@@ -58,6 +58,10 @@ def _examine(path: Path, whole_log: Path | None) -> list[Finding]:
             continue
         try:
             stores.append(Store(store_path, memory, read_only=True))
+        except MissingKey as error:
+            for opened in filter(None, stores):
+                opened.close()
+            return [Finding(False, "key", str(error))]
         except OSError as error:
             stores.append(None)
             findings.append(

@@ -10,6 +10,7 @@ from pathlib import Path
 from littlehorse._server.errors import CopyError
 from littlehorse._server.storage import damage
 from littlehorse._server.storage.doctor import PROBLEM, examine, problems
+from littlehorse._server.storage.key_source import use_keys_of_environment
 from littlehorse._server.storage.salvage import salvage
 
 
@@ -45,8 +46,13 @@ def build_parser(program: str = "lh doctor") -> argparse.ArgumentParser:
 def main(arguments: Sequence[str], program: str = "lh doctor") -> int:
     """Prints the findings; returns 0 if everything is sound, else 1."""
     chosen = build_parser(program).parse_args(arguments)
-    if chosen.salvage is not None:
-        return _salvage(chosen.directory, chosen.salvage)
+    try:
+        use_keys_of_environment()
+        if chosen.salvage is not None:
+            return _salvage(chosen.directory, chosen.salvage)
+    except CopyError as error:
+        print(f"lh doctor: {error}", file=sys.stderr)
+        return 1
     findings = examine(chosen.directory, chosen.whole_log)
     width = max(len(finding.part) for finding in findings)
     for finding in findings:
@@ -59,11 +65,7 @@ def main(arguments: Sequence[str], program: str = "lh doctor") -> int:
 
 
 def _salvage(directory: Path, target: Path) -> int:
-    try:
-        lost = salvage(directory, target)
-    except CopyError as error:
-        print(f"lh doctor: {error}", file=sys.stderr)
-        return 1
+    lost = salvage(directory, target)
     for name in lost:
         print(f"lost  {name}")
     count = f"{len(lost)} things were lost" if lost else "Nothing was lost"

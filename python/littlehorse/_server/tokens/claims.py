@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any, TypeGuard
 
 from littlehorse._connection.openid.discovery import quoted
-from littlehorse._connection.openid.tokens import Claims
+from littlehorse._connection.openid.tokens import Claims, email_of
 from littlehorse._server.errors import Code, RpcError
 from littlehorse._server.permissions import GROUP_PREFIX
 from littlehorse._server.ports import TokenOwner
@@ -35,6 +35,7 @@ def owner_of(claims: Claims, name: str, expires_at: int, groups_claims: Sequence
         _has_omitted_groups(claims, groups_claims),
         issuer.rstrip("/") if _is_text(issuer) else "",
         subject if _is_text(subject) else "",
+        email_of(claims),
     )
 
 

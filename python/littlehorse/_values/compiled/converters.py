@@ -16,6 +16,7 @@ from typing import Any
 
 from littlehorse._values.boundaries import ARGUMENT_RULES, CLIENT_RULES, RESULT_RULES, Boundary
 from littlehorse._values.classes import is_pydantic_model
+from littlehorse._values.compiled.checks import is_plain_json
 from littlehorse._values.compiled.readers import Reader, prepare_reader
 from littlehorse._values.compiled.writers import WriteMode, Writer, compile_writer
 from littlehorse._values.converter import TypeCodec, ValueMismatch
@@ -23,13 +24,15 @@ from littlehorse._values.converter.codec import keeps_integers
 from littlehorse._values.converter.codec_builder import ANYTHING
 from littlehorse._values.converter.type_hints import unreadable_value, value_reader, value_writer
 from littlehorse._values.notes.annotations import codecs_in, declared_type, full_codec_for, has_aliases, is_passable
+from littlehorse._values.notes.derived import has_own_validator
 from littlehorse._values.notes.format import Kind, notes_of, with_notes
 from littlehorse._values.notes.records import computes_fields
 from littlehorse._values.notes.restoring import Rules
+from littlehorse._values.passing.conditions import has_raw_validators
 from littlehorse._values.passing.external_times import send_with_zones
 from littlehorse._values.passing.losses import Unstorable
 from littlehorse._values.passing.passage import RejectedResult, is_checked
-from littlehorse._values.passing.sending import Sender, has_timestamps, read_noted, send_to_other_program
+from littlehorse._values.passing.sending import Sender, has_timestamps, read_noted, send_as_given, send_to_other_program
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
 
 _ANNOTATIONS_MAX = 4096
@@ -80,7 +83,21 @@ class Converter:
 
     def argument_writer(self, what: str) -> Writer:
         """Returns a client's writer for a parameter of a `@task` or a `@workflow`. It raises Unstorable."""
-        return self._writer(WriteMode.ARGUMENT, Sender(self.annotation, what, Boundary.ARGUMENT).send)
+        write = self._writer(WriteMode.ARGUMENT, Sender(self.annotation, what, Boundary.ARGUMENT).send)
+        if not (self._is_typed and has_raw_validators(self.annotation)):
+            return write
+
+        def write_as_given(value: object) -> bytes:
+            written = write(value)  # it refuses a value of another type
+            return written if is_plain_json(value) else send_as_given(value, self.annotation).SerializeToString()
+
+        return write_as_given
+
+    @functools.cached_property
+    def validates_input(self) -> bool:
+        """Whether a validator reads a part before or instead of its conversion, which only `argument_writer` allows."""
+        classes = (cls for codec in codecs_in(self._codec or ANYTHING) for cls in codec.classes())
+        return self._is_typed and (any(map(has_own_validator, classes)) or has_raw_validators(self.annotation))
 
     def step_argument_writer(self, what: str) -> Writer:
         """Like `argument_writer`, for a workflow, whose objects are not validated again."""

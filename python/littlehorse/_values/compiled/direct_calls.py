@@ -128,7 +128,10 @@ def with_passed_arguments(
         if not _is_passed(value, parameter.annotation):
             return value
         converter = converter_for(parameter.annotation)
-        write = converter.step_argument_writer(f"the parameter {parameter.name} of {name}")
+        is_input = is_entrance and converter.validates_input
+        write = (converter.argument_writer if is_input else converter.step_argument_writer)(
+            f"the parameter {parameter.name} of {name}"
+        )
         # The decorator may convert the argument, so an argument that does not fit is passed without the annotation.
         if is_wrapped and parameter is not _ANY_PARAMETER and not _fits(write, value):
             return passed(value, None)

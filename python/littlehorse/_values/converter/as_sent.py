@@ -33,6 +33,8 @@ from littlehorse._values.classes import (
 )
 
 type _Schema = Mapping[str, Any]
+type FieldHook = Callable[[str, Any], object]
+"""Gets the name of a field and the result of its validators, and returns the value of the field."""
 
 _VALIDATORS = ("function-after", "function-before", "function-wrap")
 _USERS_DATA = ("default", "metadata", "expected", "members", "config", "serialization")
@@ -202,15 +204,43 @@ def _without_code(part: Any, own: list[object]) -> Any:
     if part["type"] != "model":
         return kept | ({"post_init": False} if part["type"] == "dataclass" else {})
     cls = part["cls"]
-    # Given the real class, Pydantic would take that class's validator instead of building one from this schema. It gets
-    # a class that creates instances of the real one.
-    creator = type(cls.__name__, (), {"__new__": staticmethod(functools.partial(object.__new__, cls))})
     model = {key: it for key, it in kept.items() if key not in ("ref", "generic_origin")}
-    model |= {"cls": creator, "custom_init": False}
+    model |= {"cls": _creator_of(cls), "custom_init": False}
     if not cls.__private_attributes__:
         return model | reference
     complete = {"type": "no-info", "function": _with_private_defaults}
     return {"type": "function-after", "function": complete, "schema": model} | reference
+
+
+def _creator_of(cls: type) -> type:
+    """Returns a class that creates instances of a model, for a changed schema.
+
+    Given the real class, Pydantic would take that class's validator instead of building one from the schema.
+    """
+    return type(cls.__name__, (), {"__new__": staticmethod(functools.partial(object.__new__, cls))})
+
+
+def reader_with_hook(model: Any, hook: FieldHook) -> Any:
+    """Returns a model's `SchemaValidator` in which `hook` follows the validators of each field that is given."""
+    schema = model.__pydantic_core_schema__
+    definitions = {it["ref"]: it for it in schema.get("definitions", ())}
+
+    def hooked_field(name: str, part: _Schema) -> _Schema:
+        if part["type"] in ("model-field", "default"):
+            return {**part, "schema": hooked_field(name, part["schema"])}
+        function = {"type": "no-info", "function": functools.partial(hook, name)}
+        return {"type": "function-after", "function": function, "schema": part}
+
+    def hooked(part: _Schema) -> _Schema:
+        if part["type"] == "definition-ref":
+            return hooked(definitions[part["schema_ref"]])
+        if part["type"] == "model-fields":
+            return {**part, "fields": {name: hooked_field(name, it) for name, it in part["fields"].items()}}
+        kept = {key: it for key, it in part.items() if key not in ("ref", "generic_origin")}
+        kept |= {"cls": _creator_of(model)} if part["type"] == "model" else {}
+        return kept | ({"schema": hooked(part["schema"])} if "schema" in part else {})
+
+    return sys.modules["pydantic_core"].SchemaValidator(hooked(schema))
 
 
 def _with_private_defaults(model: object) -> object:

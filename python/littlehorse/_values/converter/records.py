@@ -11,7 +11,7 @@ from abc import abstractmethod
 from collections.abc import Callable
 from typing import Any
 
-from littlehorse._values.classes import is_typeddict, record_fields
+from littlehorse._values.classes import has_declared_fields, is_typeddict, record_fields
 from littlehorse._values.converter.as_sent import is_skipped, reader_as_sent, record_as_sent
 from littlehorse._values.converter.codec import (
     ChoiceCodec,
@@ -143,6 +143,10 @@ class PydanticCodec(ObjectCodec):
     def from_json(self, data: object) -> object:
         return self._from_text(None, data)
 
+    def read_by(self, validator: Any, data: object) -> object:
+        """Like `from_json`, with another `SchemaValidator` than that of the class."""
+        return self._parse(None, data, validator.validate_json, validator.validate_python)
+
     def _from_text(self, text: str | None, data: object = None) -> object:
         if is_skipped(self.kind):
             reader = reader_as_sent(self.kind)
@@ -156,9 +160,9 @@ class PydanticCodec(ObjectCodec):
             try:
                 text = text or json.dumps(data)
             except TypeError:
-                if not _has_bytes(data):
+                if not _has_objects(data):
                     raise
-                # The files of a form are decoded already. The rest is still JSON, which only a lax model reads.
+                # Files and finished records are objects already. The rest is still JSON, which only a lax model reads.
                 return read_objects(data, strict=False, by_alias=True, by_name=True)
             # Parsed as JSON, because strict models accept text as dates in JSON only.
             return read(text, by_alias=True, by_name=True)
@@ -166,9 +170,9 @@ class PydanticCodec(ObjectCodec):
             raise ValueMismatch(f"not a valid {self.kind.__qualname__}: {invalid_fields(error)}") from error
 
 
-def _has_bytes(data: object) -> bool:
+def _has_objects(data: object) -> bool:
     parts = data.values() if isinstance(data, dict) else data if isinstance(data, list) else ()
-    return isinstance(data, bytes) or any(map(_has_bytes, parts))
+    return isinstance(data, bytes) or has_declared_fields(type(data)) or any(map(_has_objects, parts))
 
 
 def invalid_fields(error: Exception) -> str:

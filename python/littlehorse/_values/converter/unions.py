@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 from typing import Any
 
+from littlehorse._values.classes import has_declared_fields
 from littlehorse._values.converter.codec import (
     BytesCodec,
     ChoiceCodec,
@@ -56,6 +57,8 @@ class UnionCodec(TypeCodec):
         return candidates[0].from_json(data)
 
     def _first_convertible(self, data: object) -> object:
+        if has_declared_fields(type(data)) and isinstance(data, self.classes()):  # a finished record in plain data
+            return data
         for member in self.members:
             try:
                 value = member.from_json(data)

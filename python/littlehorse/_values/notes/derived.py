@@ -110,6 +110,11 @@ def known_derived_encoding(cls: type) -> TypeEncoding | None:
     return _derived.get(cls)
 
 
+def has_own_validator(cls: type) -> bool:
+    """Returns whether Pydantic's schema of a class reads its values, and so may normalise them, as `EmailStr` does."""
+    return cls in _derived and hasattr(cls, "__get_pydantic_core_schema__")
+
+
 def remember_metadata(cls: type, annotation: object) -> TypeEncoding | None:
     """Returns the encoding that a serializer and a validator in `Annotated` give a class.
 

@@ -48,6 +48,7 @@ from littlehorse._values.notes import records, stand_ins
 from littlehorse._values.notes.annotations import EncodingCodec, full_codec_for
 from littlehorse._values.notes.classes import name_of_class
 from littlehorse._values.notes.constants import names_of_constant
+from littlehorse._values.notes.derived import has_own_validator
 from littlehorse._values.notes.exceptions import EXCEPTION_ENCODING
 from littlehorse._values.notes.files import contains_bytes
 from littlehorse._values.notes.format import (
@@ -56,6 +57,7 @@ from littlehorse._values.notes.format import (
     LONG_INT,
     NUMBER_KEY,
     UNKNOWN_FIELDS,
+    UNVALIDATED,
     Kind,
     Note,
     compact,
@@ -101,10 +103,10 @@ class _NotInJson(Unpassable):
         super().__init__("its JSON does not have all of it")
 
 
-def is_kept(value: object, arrived: object, codec: TypeCodec = ANYTHING) -> bool:
+def is_kept(value: object, arrived: object, codec: TypeCodec = ANYTHING, is_entrance: bool = False) -> bool:
     """Returns whether a value has arrived as it was sent, apart from conversions to its annotation."""
     try:
-        return Describer().describe(value, Part(MISSING, codec, arrived)) is None
+        return Describer(is_entrance=is_entrance).describe(value, Part(MISSING, codec, arrived)) is None
     except Unpassable:
         return False
 
@@ -183,11 +185,14 @@ class Describer:
     """Finds the notes of one value.
 
     With `gives_hints`, the receiver's annotation is unknown. Each record is then described as if the receiver had
-    declared the record's own class.
+    declared the record's own class. With `is_entrance`, the parts outside any model have not been validated yet, so no
+    note may undo what their validators return (03/E-8050).
     """
 
-    def __init__(self, gives_hints: bool = False) -> None:
+    def __init__(self, gives_hints: bool = False, is_entrance: bool = False) -> None:
         self._gives_hints = gives_hints
+        self.is_entrance = is_entrance
+        self._is_in_raw_record = False
         self._rows: RowNumbers | None = None
         self._reader = _Reader.OUTSIDE_MODEL
         self.kind = Kind.UNSET_FIELDS
@@ -202,6 +207,10 @@ class Describer:
     def _depends(self, kind: Kind = Kind.REQUIRED) -> None:
         """Raises `kind` to at least the given kind."""
         self.kind = max(self.kind, kind, key=_KINDS.index)
+
+    @property
+    def _awaits_validators(self) -> bool:
+        return self.is_entrance and self._reader is _Reader.OUTSIDE_MODEL
 
     def describe_whole(self, value: object, part: Part) -> Note:
         """Returns the note of a whole value, including the table of its ORM rows (`rows.py`). Raises Unpassable."""
@@ -241,6 +250,8 @@ class Describer:
         cls = type(value)
         if type(part.current) is not cls and _is_converted_to_record(part) and not records.is_record_class(cls):
             self.needs_constructors = True
+        if self._awaits_validators and (validating := _validating_class(value, part)):
+            return self._input_of(validating, part)
         if cls in _SCALARS:
             return self._scalar(value, part)
         if isinstance(value, Enum):
@@ -330,6 +341,16 @@ class Describer:
         return _shortest({"times": times})
 
     # ---- Single values
+
+    def _input_of(self, cls: type, part: Part) -> Note:
+        """Describes the input of a class with its own validator, whose result the receiver must keep."""
+        read = Part(part.data, part.codec).read() if self._is_in_raw_record else part
+        if isinstance(read.current, Failed):
+            raise Unpassable(f"its receiver could not read it: {read.current.error}")
+        if not self._is_in_raw_record:
+            return None
+        self._depends()
+        return class_name(cls)
 
     def _scalar(self, value: object, part: Part) -> Note:
         if _is_same_scalar(value, part.current) or _is_conversion(value, part):
@@ -443,6 +464,9 @@ class Describer:
         except Unpassable as error:
             raise error.in_item(key) from None
 
+    def _is_kept(self, value: object, arrived: object, codec: TypeCodec) -> bool:
+        return is_kept(value, arrived, codec, self._awaits_validators)
+
     def _container_type(self, value: Any, cls: type, part: Part, is_kept_as: tuple[type, ...]) -> str | None:
         """Returns the class name for a container's note; None if the receiver reads the right class without it.
 
@@ -474,7 +498,8 @@ class Describer:
             arrived = {item: item for item in part.current}
             codec = part.items(1)[0].codec
             if not self._must_note_files(value, part) and all(
-                isinstance(item, abc.Hashable) and is_kept(item, arrived.get(item, MISSING), codec) for item in value
+                isinstance(item, abc.Hashable) and self._is_kept(item, arrived.get(item, MISSING), codec)
+                for item in value
             ):
                 return None
             if type(part.data) is not list or len(part.data) != len(value):
@@ -493,8 +518,11 @@ class Describer:
 
         Notes refer to an entry by the text of its key in the JSON. Keys that are no texts are matched by position.
         """
-        if not part.is_any and dict not in part.codec.classes() and _is_converted_to_record(part):
-            return self._mapping_as_record(value, part)
+        if not part.is_any and dict not in part.codec.classes():
+            if self._reader is _Reader.OUTSIDE_MODEL and _would_validate_again(value, part):
+                return self._mapping_with_instances(value, part)
+            if _is_converted_to_record(part):
+                return self._mapping_as_record(value, part)
         name = self._container_type(value, dict, part, (dict,))
         has_json = type(part.data) is dict and len(part.data) == len(value)
         writer = JsonWriter()
@@ -508,7 +536,7 @@ class Describer:
         }
         note: dict[str, Any] = {"type": name}
         key_codec = part.key_codec()
-        if not all(is_kept(key, entries[text][0], key_codec) for text, key in zip(texts, value, strict=True)):
+        if not all(self._is_kept(key, entries[text][0], key_codec) for text, key in zip(texts, value, strict=True)):
             if not has_json:
                 raise _NotInJson
             note |= self._keys(dict(zip(texts, value, strict=True)), key_codec)
@@ -527,6 +555,16 @@ class Describer:
         notes = [key[1] if len(key) > 1 else AS_WRITTEN for key in embedded.values()]
         is_uniform = notes.count(notes[0]) == len(notes) and all(key[0] == text for text, key in embedded.items())
         return {"key": notes[0]} if is_uniform else {"keys": embedded}
+
+    def _mapping_with_instances(self, value: abc.Mapping[object, object], part: Part) -> Note:
+        """Describes a dict for a record as hints, so that the record's class gets the finished records in it."""
+        self.needs_constructors = True
+        self._depends()
+        gave_hints, self._gives_hints = self._gives_hints, True
+        try:
+            return {"hints": self.describe(value, Part(part.data, ANYTHING, part.data))}
+        finally:
+            self._gives_hints = gave_hints
 
     def _mapping_as_record(self, value: abc.Mapping[object, object], part: Part) -> Note:
         """Describes a dict that the receiver converts to the annotated record.
@@ -555,7 +593,8 @@ class Describer:
                 notes[str(key)] = self._part(item, field, key)
         if records.names_special_float(notes) and (reason := records.broken_float_bound(cls, value)):
             raise Unpassable(f"its receiver could not read it: {reason}")
-        return _shortest({"parts": {name: note for name, note in notes.items() if note}})
+        parts = {name: note for name, note in notes.items() if note}
+        return _shortest({"parts": parts, UNVALIDATED: bool(parts) and has_code(cls)})
 
     # ---- Records
 
@@ -581,7 +620,8 @@ class Describer:
         if is_raw or not (is_read or is_hint):
             self._depends()
         note: dict[str, Any] = {"class": None if is_read else name_of_class(cls), "raw": is_raw}
-        outer_reader = self._reader
+        outer_reader, was_in_raw_record = self._reader, self._is_in_raw_record
+        self._is_in_raw_record = is_raw
         if is_validated(cls):
             self._reader = _Reader.PYDANTIC
         elif outer_reader is _Reader.PYDANTIC and not is_read:
@@ -589,7 +629,8 @@ class Describer:
         try:
             note |= self._fields(record, whole, None if is_raw else records.fields_of(whole.current))
         finally:
-            self._reader = outer_reader
+            self._reader, self._is_in_raw_record = outer_reader, was_in_raw_record
+        note["finished"] = self._awaits_validators and bool(note["parts"]) and _is_changed_by_constructor(cls, whole)
         arrived = None if is_raw else whole.current
         if is_pydantic_model(cls):
             unset = records.unset_fields(record)
@@ -674,6 +715,44 @@ def _is_number_key(text: str, embedded: list[object]) -> bool:
 
 def _is_converted_to_record(part: Part) -> bool:
     return not isinstance(part.current, Failed) and records.is_record_class(type(part.current))
+
+
+def _validating_class(value: object, part: Part) -> type | None:
+    """Returns the annotated class with its own validator of which a value is the input, and not yet the result."""
+    if part.is_any and isinstance(value, str) and hasattr(value, "__get_pydantic_core_schema__"):
+        part = Part(part.data, _codec_of(type(value))).read()
+    classes = part.codec.classes()
+    found = None if value is None or part.is_any else next(filter(has_own_validator, classes), None)
+    if found is None:
+        return None
+    if type(value) in classes:  # `Currency("eur")` is no result if the class reads its values as plain texts
+        is_input = has_own_validator(type(value)) and isinstance(value, str) and type(part.current) is str
+        return type(value) if is_input else None
+    return found if _is_json(value) else None
+
+
+def _is_changed_by_constructor(cls: type, whole: Part) -> bool:
+    """Returns whether the `__post_init__` of a dataclass has changed the fields that it has read."""
+    if whole.data is MISSING or is_validated(cls) or not has_code(cls):
+        return False
+    with collecting(set()):
+        parsed = Part(whole.data, whole.codec).read()
+    return not is_kept(parsed.current, whole.current)
+
+
+def _would_validate_again(value: object, part: Part) -> bool:
+    """Returns whether the annotated record would change or refuse a finished record in the dict that is sent for it."""
+    if part.data is MISSING or not any(map(has_code, part.codec.classes())):
+        return False
+    objects = list(records.objects_in(value))
+    finished = (it for it in objects if records.is_record_class(type(it)) and has_code(type(it)))
+    return not any(is_row_class(type(it)) for it in objects) and any(map(_is_changed_by_reading, finished))
+
+
+def _is_changed_by_reading(record: object) -> bool:
+    data = json_data(record)
+    again = Part(data, _codec_of(type(record))).read().current
+    return isinstance(again, Failed) or json_data(again) != data
 
 
 def _codec_of(cls: type) -> TypeCodec:

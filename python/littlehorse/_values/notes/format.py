@@ -10,6 +10,8 @@ defaults it has filled in. A *note* is the name of a type, or an object with som
 | `class` | the name of a record's class or of an enum, and `member` that of the member |
 | `constant` | the names of the variables that hold the record in its module (`constants.py`) |
 | `raw` | the record's fields are taken from the JSON, because its class cannot or must not read that |
+| `unvalidated` | the record was sent as a dict, so a field that its validators change keeps their result |
+| `finished` | a second run of the record's `__post_init__` would change it (`passing/entrances.py`) |
 | `unset`, `extra` | the fields of a model that were not set, and its extra fields |
 | `own`, `attributes`, `private` | embedded values by name: fields that the JSON lacks, and what is no field |
 | `public` | the fields in `own` that are not excluded, so that clients may read them |
@@ -27,7 +29,7 @@ defaults it has filled in. A *note* is the name of a type, or an object with som
 | `as_sent` | in a line of its own, the classes whose validators must not run again (`converter/as_sent.py`) |
 | `new_fields` | in a line of its own, if the reader lacks fields: the former kind (`unknown_fields.py`) |
 | `given_key`, `join` | only for the id of a run that a workflow starts: its key, and whether any inputs will do |
-| `hints` | around a whole note: the sender did not know the annotation, which therefore takes precedence |
+| `hints` | around a note that was found without the annotation, which therefore takes precedence |
 
 An *embedded* value is `[data]` or `[data, note]`.
 
@@ -58,6 +60,7 @@ AS_WRITTEN = "json"
 NUMBER_KEY = "number"
 """The type of a key whose text is the JSON of a number, a boolean or null."""
 MASKED = "masked"
+UNVALIDATED = "unvalidated"
 AS_SENT = "as_sent"
 _AS_SENT_START = b'{"as_sent":'
 """The server removes a line with exactly this start from what clients send, so no other spelling counts."""

@@ -92,6 +92,21 @@ class Part(NamedTuple):
             found[text] = _read_key(member, text) if key is MISSING else key, Part(data, codec, read.get(key, MISSING))
         return found
 
+    def inner_parts(self) -> dict[str, Part]:
+        """Returns the unread parts of an array or an object, by their keys in a note. A key may be a field's alias."""
+        if type(self.data) is list:
+            return {str(at): it for at, it in enumerate(Part(self.data, self.codec).items(len(self.data)))}
+        member = self._member((DictCodec, ObjectCodec))
+        if isinstance(member, ObjectCodec):
+            fields = member.fields
+            return {key: Part(it, fields.get(member.aliases.get(key, key), ANYTHING)) for key, it in self.data.items()}
+        return {key: Part(it, ANYTHING if member is None else member.value) for key, it in self.data.items()}
+
+    def field_name(self, key: str) -> str:
+        """Returns the key that the JSON has for a key in a note. The server replaces an alias by the field's name."""
+        member = self._member(ObjectCodec)
+        return key if member is None or key in self.data else member.aliases.get(key, key)
+
     def key_codec(self) -> TypeCodec:
         """Returns the codec of the keys of an object."""
         member = self._member(DictCodec)

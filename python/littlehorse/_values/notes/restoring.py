@@ -5,9 +5,9 @@ replaces or corrects each part that has a note. For example, the note `{"parts":
 in the entry `total` into a Decimal. `format.py` lists the keys of a note, and `describing.py` writes them.
 
 A value can have several lines of notes, which are applied one after the other. For each part, `_Restorer.restore`
-first handles the keys that wrap another note (`original`, `as`, `factory`) and the zones of a Struct (`times`).
-Otherwise `_target` decides which class the part gets, and the part is rebuilt as a registered type, a scalar, a member
-of an enum, or a record or container with parts of its own.
+first handles the keys that wrap another note (`hints`, `original`, `as`, `factory`) and the zones of a Struct
+(`times`). Otherwise `_target` decides which class the part gets, and the part is rebuilt as a registered type, a
+scalar, a member of an enum, or a record or container with parts of its own.
 
 Notes are untrusted input, because any client may have written them. They can only choose among the registered types and
 the program's records (`classes.py`). A record's constructor and validators run only if the annotation names its class
@@ -17,9 +17,10 @@ or a base class. Any other record is filled field by field, which runs nothing b
 from __future__ import annotations
 
 import contextlib
+import copy
 import json
 from collections import abc, defaultdict
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from enum import Enum, Flag
 from typing import Any
@@ -38,6 +39,7 @@ from littlehorse._values.classes import (
     validated_fields,
 )
 from littlehorse._values.converter import TypeCodec, ValueMismatch
+from littlehorse._values.converter.as_sent import has_code
 from littlehorse._values.converter.codec_builder import ANYTHING
 from littlehorse._values.notes import records, stand_ins
 from littlehorse._values.notes.classes import find_class, name_of_class
@@ -53,9 +55,13 @@ from littlehorse._values.notes.format import (
     NEW_FIELDS,
     NUMBER_KEY,
     SCALARS,
+    UNVALIDATED,
     Kind,
+    Note,
+    compact,
     decode_notes,
 )
+from littlehorse._values.notes.messages import json_data
 from littlehorse._values.notes.parts import MISSING, Failed, Part, codec_of_key
 from littlehorse._values.notes.rows import Table, earlier_rows, received_tickets
 from littlehorse._values.registry import TypeEncoding, encoding_named
@@ -85,6 +91,8 @@ class Rules:
     """Whether a record or an enum under Any gets its class. Otherwise it stays JSON."""
     is_lenient: bool = False
     """Whether a part stays as it was read if this program lacks its class."""
+    is_hint: bool = False
+    """Whether the sender did not know the annotation, so that what it has sent as plain data was never validated."""
 
 
 def restore(notes: bytes, part: Part, rules: Rules) -> Any:
@@ -108,6 +116,7 @@ def restore(notes: bytes, part: Part, rules: Rules) -> Any:
                 rules.prefers_annotation or is_hint,
                 rules.makes_unnamed_records and not is_hint,
                 rules.is_lenient or is_optional or is_hint,
+                is_hint,
             )
             value = _Restorer(own_rules).restore_whole(note["hints"] if is_hint else note, part)  # type: ignore[index]
             part = part._replace(current=value)
@@ -143,6 +152,8 @@ class _Restorer:
         self._rules = rules
         self._checks_floats = rules.prefers_annotation and rules.checks_records
         """Whether the present part is unchecked by its sender, so that NaN in it may break a bound (03/E-6309)."""
+        self._is_plain_data = rules.is_hint
+        """Whether the present part is outside any finished record, so that its validators have the last word."""
         self._embedded_bytes = 0
         self._rows: dict[int, Any] = {}
 
@@ -166,6 +177,8 @@ class _Restorer:
         if note is None or part.data is MISSING:
             return _as_read(part)
         note = {"type": note} if isinstance(note, str) else note
+        if "hints" in note:
+            return self._hinted(note["hints"], part)
         if "original" in note:
             return self._subclass(note, part)
         if "as" in note or "factory" in note:
@@ -185,6 +198,16 @@ class _Restorer:
         if target is not None and issubclass(target, Enum):
             return self._member(target, note, part)
         return self._composite(target, note, part)
+
+    def _hinted(self, note: Note, part: Part) -> object:
+        """Restores a part whose note was found without the annotation."""
+        outer = self._rules, self._is_plain_data
+        self._rules = replace(self._rules, prefers_annotation=True, makes_unnamed_records=False, is_hint=True)
+        self._is_plain_data = True
+        try:
+            return self.restore(note, part)
+        finally:
+            self._rules, self._is_plain_data = outer
 
     def _subclass(self, note: dict[str, Any], part: Part) -> object:
         """Returns an instance of a subclass of the program's own, or else a stand-in."""
@@ -295,6 +318,9 @@ class _Restorer:
 
     def _composite(self, cls: Any, note: dict[str, Any], part: Part) -> Any:
         """Restores a record or a container. If `cls` is None, it keeps the class in which it was read."""
+        if cls is None and self._is_plain_data and type(part.data) is dict and any(map(has_code, part.codec.classes())):
+            data, note = self._with_instances(note, part)
+            part = part if data is part.data else Part(data, part.codec).read()
         if cls is None:
             # The notes of its parts may make a container readable. A record that has refused the data stays refused.
             is_repaired = isinstance(part.current, Failed) and not note.get("raw") and _may_be_container(part)
@@ -302,13 +328,15 @@ class _Restorer:
         if self._rules.is_lenient and part.is_any and note.get("raw") and _lacks_fields(cls, note, part.data):
             cls = dict  # only workers get its excluded fields (03/E-7165)
         if records.is_record_class(cls):
-            outer = self._checks_floats
+            outer = self._checks_floats, self._is_plain_data
             # An instance of the same class stays as its sender had it, because Pydantic does not check an assignment.
-            self._checks_floats = outer and note.get("class") != name_of_class(cls)
+            is_instance = note.get("class") == name_of_class(cls)
+            self._checks_floats &= not is_instance
+            self._is_plain_data &= not is_instance
             try:
                 return self._record(cls, note, part)
             finally:
-                self._checks_floats = outer
+                self._checks_floats, self._is_plain_data = outer
         if issubclass(cls, dict) and type(part.data) is dict:
             return self._mapping(cls, note, part)
         if type(part.data) is list and (cls in CONTAINERS.values() or is_named_tuple(cls)) and cls is not dict:
@@ -316,6 +344,31 @@ class _Restorer:
         if type(part.data) is list and hasattr(part.current, "maxlen"):  # a list has been converted to a deque
             return cls(self._items(list, note, part._replace(current=list(part.current))), part.current.maxlen)
         return _as_read(part)
+
+    def _with_instances(self, note: dict[str, Any], part: Part) -> tuple[Any, dict[str, Any]]:
+        """Returns plain data with the finished records in it as instances, and the notes that remain.
+
+        The class that reads the data does not validate these records again, and its validators see them as they are.
+        """
+        if type(part.data) not in (dict, list) or "class" in note:
+            return part.data, note
+        parts, instances = part.inner_parts(), {}
+        if "at" in note:
+            notes = dict(zip(parts, (note["each"][position] for position in note["at"]), strict=False))
+        elif "each" in note:
+            notes = dict.fromkeys(parts, note["each"][0])
+        else:
+            notes = {part.field_name(key): it for key, it in note.get("parts", {}).items()}
+        for key, inner in parts.items():
+            if _corrects_finished_record(notes.get(key), inner):
+                instances[key] = self._part(notes.pop(key), inner, key)
+            elif isinstance(notes.get(key), dict):
+                instances[key], notes[key] = self._with_instances(notes[key], inner)
+        if all(it is parts[key].data for key, it in instances.items()):
+            return part.data, note
+        data = {key: it.data for key, it in parts.items()} | instances
+        rest = {key: it for key, it in note.items() if key not in ("at", "each")} | {"parts": notes}
+        return data if type(part.data) is dict else list(data.values()), rest
 
     def _part(self, note: object, part: Part, key: object) -> object:
         try:
@@ -381,6 +434,7 @@ class _Restorer:
             notes = dict.fromkeys(part.data, note["each"][0])
         if is_raw:
             notes = dict.fromkeys(["root"] if is_root_model(cls) else _keys_of(part.data)) | notes
+        is_unfinished = (self._is_plain_data or UNVALIDATED in note) and has_code(cls)
         for written_name, inner_note in notes.items():
             name = _current_name(cls, whole.codec, written_name)
             inner = whole.field(cls, written_name, read_fields)
@@ -388,7 +442,7 @@ class _Restorer:
             if inner.data is MISSING or inner.current is MISSING:
                 renamed = whole.field(cls, name, read_fields)
                 inner = renamed._replace(data=inner.data) if renamed.data is MISSING else renamed
-            if inner.data is not MISSING:
+            if inner.data is not MISSING and not (is_unfinished and _must_stay(inner, inner_note, name)):
                 records.set_field(record, name, self._part(inner_note, inner, name))
         own = note.get("own", {})
         for name, embedded in own.items():
@@ -428,6 +482,36 @@ class _Restorer:
                 record.__dict__[name] = self._embedded(embedded)
         if is_raw:
             records.add_missing_defaults(record)
+
+
+def _corrects_finished_record(note: Note, part: Part) -> bool:
+    """Returns whether a note describes a record of an annotated class with code, which would not read it as it is."""
+    if not isinstance(note, dict) or "class" not in note or note.keys().isdisjoint(("own", "parts", "raw")):
+        return False
+    try:
+        cls = find_class(note["class"], part.codec.classes())
+    except LookupError:  # the annotated class reads the JSON
+        return False
+    return has_code(cls) and part.names(cls)
+
+
+def _must_stay(field: Part, note: Note, name: str) -> bool:
+    """Returns whether a note would undo what the code of a record has made of a field. Raises ValueMismatch."""
+    is_changed = _was_changed(field)
+    if is_changed and '"secret":' in compact(note):
+        raise ValueMismatch("its validator would get stars for the secret: send the model, not a dict").inside(name)
+    return is_changed
+
+
+def _was_changed(field: Part) -> bool:
+    data = copy.deepcopy(field.data)  # a validator may change a finished record in it
+    unvalidated = Part(data, field.codec).read().current
+    if isinstance(unvalidated, Failed):
+        return True
+    try:
+        return bool(json_data(unvalidated) != json_data(field.current))
+    except TypeError, ValueError:  # only a validator can have made a value without JSON
+        return True
 
 
 def _lacks_fields(cls: type, note: dict[str, Any], data: object) -> bool:

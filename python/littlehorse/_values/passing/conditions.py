@@ -17,6 +17,7 @@ import importlib.util
 import types
 import typing
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from contextvars import ContextVar
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from inspect import Parameter
@@ -45,11 +46,24 @@ _OF_RAW_INPUT = ("BeforeValidator", "PlainValidator", "WrapValidator")
 """The names of the validators that expect the input before its conversion."""
 _FUNCTIONS = ("AfterValidator", "Not", "Predicate", *_OF_RAW_INPUT)
 _OF_PYDANTIC = ("AllowInfNan", "UuidVersion", "_PydanticGeneralMetadata", *_FUNCTIONS)
+_ADDS_NO_RULE = (
+    *("Discriminator", "InstanceOf", "PlainSerializer", "SerializeAsAny", "Tag", "WrapSerializer"),
+    *("_AllowAnyJson", "_OnErrorOmit"),
+    "EncodedBytes",  # our JSON has bytes as base64 already, and no other format encodes them
+)
+"""The names of the metadata that has a schema of Pydantic, but no rule that our readers lack."""
+_RELATIVE_TIMES = {"FutureDate": date, "FutureDatetime": datetime, "PastDate": date, "PastDatetime": datetime}
+"""The classes of Pydantic that stand for a date or a time together with a validator."""
+_OWN_SCHEMA = "own schema"
+"""The name under which a marker is stored as it is."""
 _TEXT_CHANGES = ("strip_whitespace", "to_upper", "to_lower")
 _BOUNDS = ("ge", "gt", "le", "lt", "multiple_of", "min_length", "max_length", "pattern", "max_digits", "decimal_places")
 _BOUNDED_CLASSES = (bytes, date, datetime, Decimal, float, int, str, time, timedelta, UUID, types.NoneType)
 # The first item of the tuple in which `storable_conditions` stores conditions as plain data and functions.
 _STORED = "littlehorse bounds"
+
+finished_records: ContextVar[Iterable[object]] = ContextVar("littlehorse_finished_records", default=())
+"""The records in the value that is being read whose fields have already passed their validators."""
 
 
 class Unbuilt:
@@ -79,6 +93,8 @@ def _restored(name: str, stored: Any) -> Any:
     import annotated_types
     import pydantic
 
+    if name == _OWN_SCHEMA:
+        return stored
     if name in _FUNCTIONS:
         return getattr(pydantic if name.endswith("Validator") else annotated_types, name)(stored)
     marker: Any = pydantic.StringConstraints if name in _TEXT_CHANGES else pydantic.Field
@@ -89,6 +105,9 @@ def storable_conditions(annotated: object) -> tuple[Any, ...]:
     """Returns the conditions of an `Annotated`, in their order, as one item that a run can store; empty for none."""
     found: list[tuple[str, object]] = []
     for it in _own_conditions(annotated):
+        if _has_own_schema(it):
+            found.append((_OWN_SCHEMA, it))
+            continue
         found += [(type(it).__name__, it.func)] if type(it).__name__ in _FUNCTIONS else []
         bounds = ((name, getattr(it, name, None)) for name in (*_TEXT_CHANGES, *_BOUNDS, "allow_inf_nan"))
         found += [(name, bound) for name, bound in bounds if bound is not None]
@@ -107,7 +126,7 @@ def _own_conditions(annotated: object) -> list[Any]:
     # `annotated_types` works without Pydantic, for the server's check.
     if "SkipValidation" in names or importlib.util.find_spec("pydantic") is None:
         return []
-    if not names.isdisjoint(_OF_RAW_INPUT) and is_passable(annotated):
+    if any(map(_is_raw_validator, flattened(metadata))) and is_passable(annotated):
         classes = (get_origin(member) or member for member in members_of(plain))
         if any(map(is_described_by_metadata, classes)):  # every reader needs these validators to get a value at all
             return []
@@ -119,11 +138,27 @@ def _is_condition(metadata: object) -> bool:
     # `union_mode` only says how to choose a member of a union, and refuses no value.
     if cls.__name__ == "_PydanticGeneralMetadata" and vars(metadata).keys() == {"union_mode"}:
         return False
-    return cls.__module__ == "annotated_types" or cls.__name__ in _OF_PYDANTIC
+    return cls.__module__ == "annotated_types" or cls.__name__ in _OF_PYDANTIC or _has_own_schema(metadata)
+
+
+def _has_own_schema(metadata: object) -> bool:
+    """Returns whether this is a marker, such as that of `Base64Str`, whose rule only Pydantic knows."""
+    name = (metadata if isinstance(metadata, type) else type(metadata)).__name__
+    return hasattr(metadata, "__get_pydantic_core_schema__") and name not in (*_OF_PYDANTIC, *_ADDS_NO_RULE)
+
+
+def _is_raw_validator(condition: object) -> bool:
+    return type(condition).__name__ in _OF_RAW_INPUT or _has_own_schema(condition)
 
 
 def _is_validator(condition: object) -> bool:
-    return type(condition).__name__ in _FUNCTIONS or any(getattr(condition, name, None) for name in _TEXT_CHANGES)
+    changes_text = any(getattr(condition, name, None) for name in _TEXT_CHANGES)
+    return type(condition).__name__ in _FUNCTIONS or changes_text or _has_own_schema(condition)
+
+
+def _is_relative_time(annotation: object) -> bool:
+    is_of_pydantic = isinstance(annotation, type) and annotation.__module__ == "pydantic.types"
+    return is_of_pydantic and getattr(annotation, "__name__", "") in _RELATIVE_TIMES
 
 
 def _resolved(annotation: object) -> Any:
@@ -138,8 +173,7 @@ def takes_raw_input(annotation: object) -> bool:
     """Returns whether a validator gets the whole value before its conversion."""
     annotation = _resolved(annotation)
     if get_origin(annotation) is typing.Annotated:
-        is_raw = any(type(it).__name__ in _OF_RAW_INPUT for it in _own_conditions(annotation))
-        return is_raw or takes_raw_input(get_args(annotation)[0])
+        return any(map(_is_raw_validator, _own_conditions(annotation))) or takes_raw_input(get_args(annotation)[0])
     return is_union(annotation) and any(map(takes_raw_input, get_args(annotation)))
 
 
@@ -176,6 +210,9 @@ class _Conditions:
             if found.is_row:
                 return functools.partial(_apply_to_fields, dict(enumerate(steps)))
             return functools.partial(_apply_to_items, steps)
+        elif _is_relative_time(annotation):
+            self.found.append(annotation)
+            return _by_pydantic(annotation, [])
         else:
             return _keep
         if not takes_raw_input(annotation):
@@ -229,10 +266,20 @@ def _with_markers(annotation: Any) -> Any:
     origin, parts = get_origin(annotation), get_args(annotation)
     if origin is typing.Annotated:
         groups = ([_restored(*it) for it in each[1:]] if _is_stored(each) else [each] for each in parts[1:])
-        return typing.Annotated[_with_markers(parts[0]), *(it for group in groups for it in group)]
+        return typing.Annotated[_with_markers(parts[0]), *(_for_any_json(it) for group in groups for it in group)]
     if origin is None or origin is typing.Literal or not parts:
         return annotation
     return (typing.Union if is_union(annotation) else origin)[tuple(map(_with_markers, parts))]
+
+
+def _for_any_json(marker: object) -> object:
+    """Replaces `Json` with a validator that also takes parsed data, which is all that a list's Variable can hold."""
+    import pydantic
+    import pydantic_core
+
+    if type(marker).__name__ != "Json" or type(marker).__module__ != "pydantic.types":
+        return marker
+    return pydantic.BeforeValidator(lambda it: pydantic_core.from_json(it) if isinstance(it, str) else it)
 
 
 def _by_pydantic(plain: Any, conditions: list[object]) -> Step:
@@ -277,6 +324,7 @@ def _distance(value: object, member: object) -> int | None:
     distances = [0] if value is None and _allows_none(member) else []
     for plain in members_of(member):
         cls = object if plain is Any else dict if is_typeddict(plain) else get_origin(plain) or plain
+        cls = _RELATIVE_TIMES[plain.__name__] if _is_relative_time(plain) else cls
         if cls is typing.Literal:
             distances += [0 for choice in get_args(plain) if type(choice) is own and choice == value]
         elif isinstance(cls, type) and not getattr(cls, "_is_protocol", False):
@@ -328,6 +376,8 @@ def _apply_to_items(steps: list[Step], value: Any) -> object:
 
 def _apply_to_fields(steps: dict[Any, Step], value: Any) -> object:
     """`steps` has the steps of a record by the names of its fields, or those of a tuple by position."""
+    if any(value is record for record in finished_records.get()):
+        return value
     fields = record_fields(type(value)) if dataclasses.is_dataclass(value) or is_named_tuple(type(value)) else {}
     defaults = [field.default for field in fields.values()]
     if isinstance(value, (list, tuple)):
@@ -378,7 +428,7 @@ def has_validators(annotation: object) -> bool:
 
 def has_raw_validators(annotation: object) -> bool:
     """Returns whether any part of an annotation `takes_raw_input`."""
-    return any(type(it).__name__ in _OF_RAW_INPUT for it in _conditions_of(annotation).found)
+    return any(_is_raw_validator(it) and not _is_relative_time(it) for it in _conditions_of(annotation).found)
 
 
 def has_only_bounds(annotation: object) -> bool:

@@ -69,7 +69,7 @@ def message_of(content: Any) -> VariableValue:
 def as_sent(content: object) -> Any:
     """Returns what a run gets for the content that a client sends. Raises SerdeException."""
     try:
-        return content if type(content) is NotedContent else content_of(send_content(content))
+        return content if type(content) is NotedContent else content_of(send_content(content, is_entrance=True))
     except (TypeError, ValueError) as error:
         raise SerdeException(f"Error when serializing value: {error}") from error
 

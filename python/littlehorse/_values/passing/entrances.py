@@ -41,7 +41,7 @@ from littlehorse.model.type_definition_pb2 import VariableValue
 FROM_OWN_STEP = "typing.Annotated"
 """The name in the line `as_sent` with which the server marks an input that a run of the same application has passed."""
 
-_OF_OBJECTS = re.compile(rb'"(as_sent|attributes|class|constant|own|private|raw|row)":')
+_OF_OBJECTS = re.compile(rb'"(as_sent|attributes|class|constant|finished|own|private|raw|row)":')
 """The keys of notes by which a Python sender describes its finished objects, whose constructors have run."""
 _RULES = replace(ARGUMENT_RULES, prefers_annotation=True)
 

@@ -8,7 +8,7 @@ In plain Python, `save` would update the caller's own object. A task gets only a
 back. The caller gives each row in the arguments a number, its *ticket*, and keeps a list of the changes that it has
 sent. The outcome of the task carries a *receipt*: the tickets of the rows that a session has committed, with the
 primary keys that they have got. The receipt also has the other changes of these rows, unless they may be secret or are
-too large. Only workers can read it.
+too large. It then has only the names of these attributes, which the caller unloads. Only workers can read it.
 
     caller:  SentRows.write, SentRows.changes                          after_result or after_failure
                    │ arguments with tickets                                  ▲ outcome with the receipt
@@ -21,7 +21,7 @@ import copy
 import functools
 import json
 import sys
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from contextvars import ContextVar
 from typing import Any, NamedTuple, TypeVar
 
@@ -61,6 +61,9 @@ _FAILURE_RECEIPT_LENGTH_MAX = 8 * 1024
 
 _RESULT_WITH_UPDATES_BYTES_MAX = 1024 * 1024
 """Size of a result and its receipt that is well below the limit of a value, so that updates cannot fail a task."""
+
+_SEVERAL_ROWS = -(2**31)
+"""The ticket of an update that lists its own `tickets`. Earlier releases ignore it, because no row links to it."""
 
 _EMPTY_OBJECT = VariableValue(json_obj='{"value":null}')
 _PLACEHOLDERS: dict[object, VariableValue] = {
@@ -118,11 +121,20 @@ class SentRows:
         return [(row, orm().identity_of(row) is None, orm().unsaved_values(row)) for row in self._tickets]
 
 
-def _without_values(updates: Updates) -> Updates:
-    """Returns the updates without any values of columns or relationships. The rows concerned then count as stale."""
-    # A negative ticket stands for a row that the caller has not sent. An empty entry marks a row as stale.
+def _without_values(updates: Updates, saved: Keys) -> Updates:
+    """Returns the updates without any values of columns or relationships.
+
+    The changed attributes become unloaded, so that reading one raises an error instead of giving its old value. The
+    other attributes of their rows count as stale. The keys in `saved` reach the caller anyway.
+    """
+    # A negative ticket stands for a row that the caller has not sent.
     bare = {ticket: entry for ticket, entry in updates.items() if ticket >= 0}
-    return {ticket: {} if entry.keys() & {"columns", "related"} else entry for ticket, entry in bare.items()}
+    for ticket, entry in bare.items():
+        if changed := {*entry.get("columns", ()), *entry.get("related", ())}:
+            bare[ticket] = {
+                "unloaded": sorted(changed.difference(saved.get(ticket, ())).union(entry.get("unloaded", ())))
+            }
+    return bare
 
 
 def write_for_other_run[T](touch: Callable[[object], object], writer: Callable[..., T], *arguments: object) -> T:
@@ -160,7 +172,7 @@ def after_result(result: VariableValue, changes: SentChanges, is_masked: bool, h
         return result
     saved, updates = _read_receipt(note.pop(RECEIPT))
     if is_masked:  # a column may have the masked result
-        updates = _without_values(updates)
+        updates = _without_values(updates, saved)
     hide(orm().apply_report(changes, saved, updates, bool(updates)))
     if note.get("type") == _NONE:
         return VariableValue()
@@ -174,6 +186,8 @@ def after_failure(exception_data: dict[str, str], changes: SentChanges, hide: Hi
     """
     try:
         saved, updates = _read_receipt(json.loads(exception_data[RECEIPT])) if RECEIPT in exception_data else ({}, {})
+        if (shared := updates.get(_SEVERAL_ROWS)) is not None:
+            updates = dict.fromkeys(shared["tickets"], shared)
         hide(orm().apply_report(changes, saved, updates, False))
     except (LookupError, TypeError, ValueError) as error:  # a mask may have replaced a part of it
         _log.warning("A failed task has saved rows whose keys cannot be read (%s)", type(error).__name__)
@@ -215,7 +229,7 @@ class ReceivedRows:
         if self._recorder is not None:
             self.saved, updates = self._recorder.report(has_failed)
             # Any column may be computed from a masked input.
-            self.updates = _without_values(updates) if self._is_masked else updates
+            self.updates = _without_values(updates, self.saved) if self._is_masked else updates
             self._recorder = None
 
     def update_caller(self, changes: SentChanges, has_failed: bool) -> None:
@@ -260,8 +274,8 @@ class ReceivedRows:
     def receipt(self, length_max: int) -> list[Any]:
         """Returns the receipt as JSON data with its note. Raises Unpassable.
 
-        It has `updates` only if they contain no secret and the receipt fits in `length_max`. Otherwise it has only the
-        keys in `saved`.
+        It has `updates` only if they contain no secret and the receipt fits in `length_max`. Otherwise it has the
+        keys in `saved`, and only the names of the changed attributes.
         """
         if self.updates:
             describer = Describer()
@@ -273,26 +287,38 @@ class ReceivedRows:
                 if describer.kind is not Kind.SECRET and len(compact(receipt)) <= length_max:
                     return receipt
                 reason = "it has a secret" if describer.kind is Kind.SECRET else "it is too large"
-            _log.warning("The caller of a task does not learn what that has changed in its rows: %s", reason)
-        return _embed(
-            [{ticket: keys for ticket, keys in self.saved.items() if keys or ticket in self._unsaved}, {}], Describer()
-        )
+            _log.warning("The caller of a task cannot read what that has changed in its rows: %s", reason)
+        return _embed([self._needed_keys(), _without_values(self.updates, self.saved)], Describer())
+
+    def _needed_keys(self) -> Keys:
+        return {ticket: keys for ticket, keys in self.saved.items() if keys or ticket in self._unsaved}
 
     def receipt_of_failure(self) -> dict[str, str]:
         """Returns the entry for the data of an exception."""
         self._finish(has_failed=True)
         if not self.saved:
             return {}
+        reason = "their keys may be masked" if self.is_secret else "there are too many"
         try:
-            text = compact(self.receipt(_FAILURE_RECEIPT_LENGTH_MAX))
+            receipts = () if self.is_secret else self._receipts_of_failure()
+            if text := next((it for it in map(compact, receipts) if len(it) <= _FAILURE_RECEIPT_LENGTH_MAX), ""):
+                return {RECEIPT: text}
         except Unpassable as error:
             reason = error.reason
-        else:
-            if len(text) <= _FAILURE_RECEIPT_LENGTH_MAX and not self.is_secret:
-                return {RECEIPT: text}
-            reason = "their keys may be masked" if self.is_secret else "there are too many"
         _log.warning("The caller of a failed task does not learn which rows it has saved: %s", reason)
-        return {}
+        text = compact(_embed([{}, self._unloading_all({})], Describer()))
+        return {RECEIPT: text} if len(text) <= _FAILURE_RECEIPT_LENGTH_MAX else {}
+
+    def _receipts_of_failure(self) -> Iterator[list[Any]]:
+        """Yields ever shorter receipts that have the keys."""
+        yield self.receipt(_FAILURE_RECEIPT_LENGTH_MAX)
+        yield _embed([self._needed_keys(), self._unloading_all(self.saved)], Describer())
+
+    def _unloading_all(self, saved: Keys) -> Updates:
+        """Returns updates that unload each changed attribute in all saved rows, whichever of them has changed."""
+        entries = _without_values(self.updates, saved).values()
+        names = {name for entry in entries for name in entry.get("unloaded", ())}
+        return {_SEVERAL_ROWS: {"unloaded": sorted(names), "tickets": list(self.saved)}}
 
     def add_receipt(self, written: bytes, declared: TypeDefinition) -> bytes:
         """Adds the receipt to a serialized result, if the task has saved or changed any row.

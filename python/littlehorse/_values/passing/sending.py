@@ -18,8 +18,9 @@ from typing import Any
 from littlehorse._values.boundaries import (
     Boundary,
 )
+from littlehorse._values.classes import is_pydantic_model
 from littlehorse._values.converter import TypeCodec, ValueMismatch
-from littlehorse._values.converter.as_sent import collecting, skipping
+from littlehorse._values.converter.as_sent import collecting, has_code, skipping
 from littlehorse._values.converter.codec_builder import ANYTHING
 from littlehorse._values.converter.type_hints import has_type, json_value, to_typed_value, value_writer
 from littlehorse._values.converter.unions import WRAPPER, UnionCodec
@@ -44,6 +45,7 @@ from littlehorse._values.notes.messages import (
     simpler_value,
 )
 from littlehorse._values.notes.parts import Failed, Part
+from littlehorse._values.notes.records import objects_in
 from littlehorse._values.notes.restoring import Rules, restore
 from littlehorse._values.notes.secrets import with_masked_columns, without_secrets
 from littlehorse._values.notes.stand_ins import accepting_objects
@@ -59,6 +61,7 @@ from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
 
 _NO_TYPE = TypeDefinition()
 _CONVERSION_ERRORS = (SerdeException, TypeError, ValueError, RecursionError)
+_REMEDY = ". An entrance checks a model like its input: if a validator has changed that value, send the input as a dict"
 
 
 def is_wrapped(codec: TypeCodec) -> bool:
@@ -127,7 +130,8 @@ class Sender:
                 described, message = self._message(value, declared)
                 if self._is_between_steps and (unchanged := self._as_sent(described, message)) is not None:
                     return unchanged
-                return _with_notes(described, message, self._codec, Describer(), self._rules)
+                describer = Describer(is_entrance=self._boundary is Boundary.ARGUMENT)
+                return _with_notes(described, message, self._codec, describer, self._rules)
         except Unpassable as error:
             raise Unstorable(f"{self._what}{', ' if error.path else ': '}{error}") from None
         except Unstorable:
@@ -182,12 +186,17 @@ def _with_notes(
         try:
             arrived = restore(notes, whole_part(message, codec, codec.read), rules)
         except _CONVERSION_ERRORS as error:
-            raise Unpassable(f"its receiver could not read it: {error}") from error
-        if not is_kept(value, arrived, codec):
+            remedy = _REMEDY if describer.is_entrance and _has_finished_model(value) else ""
+            raise Unpassable(f"its receiver could not read it: {error}{remedy}") from error
+        if not is_kept(value, arrived, codec, describer.is_entrance):
             raise Unpassable(
                 f"this {type(value).__qualname__} would not arrive as it is: describe it with register_type()"
             )
     return _completed(with_notes(message, notes), value, describer)
+
+
+def _has_finished_model(value: object) -> bool:
+    return any(is_pydantic_model(type(it)) and has_code(type(it)) for it in objects_in(value))
 
 
 def _completed(message: VariableValue, value: object, describer: Describer) -> VariableValue:
@@ -236,14 +245,24 @@ def send_unannotated(value: object, declared: TypeDefinition, what: str) -> Vari
         raise Unstorable(f"{what}{', ' if getattr(error, 'path', '') else ': '}{error}") from error
 
 
-def send_content(value: object, declared: TypeDefinition = _NO_TYPE) -> VariableValue:
+def send_content(value: object, declared: TypeDefinition = _NO_TYPE, is_entrance: bool = False) -> VariableValue:
     """Returns a value for a receiver whose annotation is unknown: an event, a reply, or an input that is given by name.
 
+    `is_entrance` says that a client sends it, so that only its models have been validated.
     Raises SerdeException, TypeError or ValueError.
     """
     if value is None or type(value) in (str, bool, float, int, VariableValue):
         return to_typed_value(value, declared)
-    return _send_as_before(value, declared, Boundary.CONTENT)
+    return _send_as_before(value, declared, Boundary.CONTENT, is_entrance)
+
+
+def send_as_given(value: object, annotation: object) -> VariableValue:
+    """Returns a client's argument with notes on all its classes, for a validator that precedes the conversion."""
+    codec = full_codec_for(annotation)
+    if not is_wrapped(codec):
+        return send_content(value, codec.definition, is_entrance=True)
+    content = send_content(value, is_entrance=True)
+    return with_notes(json_message({WRAPPER: data_of_message(content)}), notes_of(content))
 
 
 def send_from_workflow(value: object) -> VariableValue:
@@ -260,14 +279,16 @@ def send_for_display(value: object) -> VariableValue:
     return message
 
 
-def _send_as_before(value: object, declared: TypeDefinition, boundary: Boundary) -> VariableValue:
+def _send_as_before(
+    value: object, declared: TypeDefinition, boundary: Boundary, is_entrance: bool = False
+) -> VariableValue:
     """Writes a value for a boundary that earlier releases did not check, without reading it back.
 
     If those releases could send the value, its notes are marked as optional, so that their workers still get it.
     """
     crossing = boundary.value
     was_sendable = _is_sendable_without_notes(value, declared)
-    describer = Describer(crossing.gives_hints)
+    describer = Describer(crossing.gives_hints, is_entrance)
     with accepting_objects(crossing.accepts_objects and was_sendable):
         message = JsonWriter(crossing.computed_fields).message(value, declared)
         read = data_of_message if crossing.gives_hints else ANYTHING.read

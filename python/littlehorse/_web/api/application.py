@@ -15,9 +15,11 @@ from starlette.types import Receive, Scope, Send
 from littlehorse._process.loggers import logger_of
 from littlehorse._values.converter import ValueMismatch
 from littlehorse._web.api import (
+    cases,
     events,
     lists,
     openapi,
+    people,
     run_calls,
     run_search,
     runs,
@@ -43,7 +45,9 @@ OPERATIONS: list[Operation] = [
     *lists.OPERATIONS,
     *events.OPERATIONS,
     *user_tasks.OPERATIONS,
+    *people.OPERATIONS,
     *signatures.OPERATIONS,
+    *cases.OPERATIONS,
     *schedules.OPERATIONS,
     *deliveries.OPERATIONS,
     Operation(

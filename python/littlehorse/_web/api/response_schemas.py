@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any, get_args
 
 from littlehorse._values.converter.json_schema import Schema, text_schema
 from littlehorse._web.api.responses import Problem
-from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.run_lists import bookmark_of, cursor_of
 from littlehorse.client.waiting import Status
 
@@ -30,9 +30,10 @@ WAIT: dict[str, Schema] = {
         "description": "Seconds to wait for the end of the run. After that, the response has the run's current state.",
     }
 }
+_BOOKMARK = re.compile("^([A-Za-z0-9_-]{4})*([A-Za-z0-9_-]{2,3})?$")  # base64url without padding
 PAGE: dict[str, Schema] = {
     "limit": {"type": "integer", "minimum": 1, "maximum": PAGE_SIZE_MAX, "default": PAGE_SIZE},
-    "bookmark": {"type": "string", "description": "`next_bookmark` of the previous page"},
+    "bookmark": {"type": "string", "pattern": _BOOKMARK.pattern, "description": "`next_bookmark` of the previous page"},
 }
 
 
@@ -78,10 +79,9 @@ def next_page(bookmark: bytes) -> dict[str, str]:
 
 def bookmark_in(query: dict[str, Any]) -> bytes | None:
     """Returns the bookmark of a request. Raises Problem."""
-    try:
-        return bookmark_of(query.get("bookmark", "")) or None
-    except InvalidRequest as error:
-        raise Problem(400, "The parameter bookmark is not the next_bookmark of an earlier page") from error
+    if not _BOOKMARK.fullmatch(cursor := query.get("bookmark", "")):
+        raise Problem(400, "The parameter bookmark is not the next_bookmark of an earlier page")
+    return bookmark_of(cursor) or None
 
 
 def run_schema(result: Schema, **others: Schema) -> Schema:

@@ -37,7 +37,7 @@ _FILTERS = {
 }
 _VALUE_FILTERS = {
     **_FILTERS,
-    "exact": {"type": "boolean", "default": False, "description": "Whether texts must match in their exact case"},
+    "exact": {"type": "boolean", "default": True, "description": "Whether texts must match in their exact case"},
 }
 _NULL = {"type": "string", "enum": ["null"]}
 _LENIENCY = {
@@ -94,7 +94,7 @@ async def _read[T](call: Call, name: str, read: Callable[[AsyncRunSearch], Await
             variable_filters=_variable_filters(call, workflow),
         )
         request = with_statuses(request, call.query.get("status", ()))
-        query = RunQuery(ignores_case=not call.query.get("exact"))
+        query = RunQuery(ignores_case=not call.query.get("exact", True))
         return await read(AsyncRunSearch(call.connection, with_query(request, query)))
 
     if not name:

@@ -57,7 +57,10 @@ def _optional_text(description: str) -> Schema:
     return schemas.described(or_null(schemas.TEXT), description)
 
 
-_KINDS = ["correction", "uncovered_correction", "rerun", "supplied_result", "migration", "deployment", "present_value"]
+_KINDS = [
+    "correction", "uncovered_correction", "rerun", "supplied_result", "migration", "deployment", "present_value",
+    "event", "statement", "continuation", "repetition",
+]  # fmt: skip
 _DAY_OR_TIME: Schema = {"anyOf": [text_schema("date"), schemas.TIME]}
 _CHANGE = schemas.object_of(
     {
@@ -71,6 +74,24 @@ _CHANGE = schemas.object_of(
         "is_after_signature": schemas.BOOLEAN,
     }
 )
+_ARGUMENT = schemas.object_of(
+    {
+        "name": schemas.described(schemas.TEXT, "Its path, such as `payment.amount`"),
+        "value": {},
+        "status": {"type": "string", "enum": ["seen", "unseen", "repeated", "mixed", "unknown"]},
+        "equal_to": schemas.described(schemas.array_of(schemas.TEXT), "The paths of the equal seen values"),
+    }
+)
+_CALL = schemas.object_of(
+    {
+        **dict.fromkeys(("call", "run"), schemas.TEXT),
+        "time": schemas.TIME,
+        "seen_in": schemas.described(schemas.array_of(schemas.TEXT), "The forms that had its seen values"),
+        "arguments": schemas.array_of(_ARGUMENT),
+    }
+)
+_VERDICTS = ["different", "mixed", "inconclusive", "only_seen_values", "no_calls"]
+_UNUSED = schemas.array_of(schemas.object_of({"name": schemas.TEXT, "value": {}}))
 _SIGNATURE = schemas.object_of(
     {
         **dict.fromkeys(("run", "workflow", "form"), schemas.TEXT),
@@ -94,6 +115,11 @@ _SIGNATURE = schemas.object_of(
         "changes": schemas.described(schemas.array_of(_CHANGE), "The changes in the tree of runs, oldest first"),
         "remark": _optional_text("Says that release 0.4.0 has deleted the form when its run continued as new"),
         "unchecked": schemas.described(schemas.TEXT, "What may have changed without being listed"),
+        "is_by_deputy": schemas.described(schemas.BOOLEAN, "The actor answered as the deputy of the absent signer"),
+        "later_calls_verdict": schemas.described({"type": "string", "enum": _VERDICTS}, "Compares values, not intent"),
+        "later_calls_summary": schemas.described(schemas.TEXT, "Says which seen value each argument equals"),
+        "unused_by_later_calls": schemas.described(or_null(_UNUSED), "Shown or entered values; null if unknown"),
+        "later_calls": schemas.described(schemas.array_of(_CALL), "The calls until the next signature of the case"),
     }
 )
 _QUERY = {

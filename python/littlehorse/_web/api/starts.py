@@ -8,7 +8,7 @@ import grpc
 from starlette.responses import Response
 
 from littlehorse._connection.admin.run_start_pb2 import StartWfRunRequest, StartWfRunResponse
-from littlehorse._connection.refusals import reason_of
+from littlehorse._connection.refusals import input_difference, reason_of
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._connection.start_fields import unknown_inputs_of, with_key
 from littlehorse._values.converter.json_schema import Schema
@@ -98,7 +98,7 @@ async def _start(call: Call) -> Response:
             if (reason := reason_of(error.__cause__)).code != "OTHER_INPUTS":
                 raise
             advice = "another key, or set if_open and if_ended to join" if key is not None else f"another {KEY_HEADER}"
-            text = f"{reason.parameters['difference']} For another request, use {advice}."
+            text = f"{input_difference(error.__cause__)} For another request, use {advice}."
             raise Problem(422, text, run=reason.parameters["run"]) from error
         if isinstance(found, WfRun):
             return found, True

@@ -43,7 +43,7 @@ def _describe(found: InboxTask) -> dict[str, Any]:
     }
     if found.HasField("deadline"):
         described["deadline"] = time_text(Timestamp(seconds=found.deadline.due_ms // 1000))
-    return described
+    return described | ({"deputy": found.deputy} if found.deputy else {})
 
 
 async def _search(call: Call) -> Response:
@@ -57,7 +57,7 @@ async def _search(call: Call) -> Response:
         bookmark=schemas.bookmark_in(query) or b"",
     )
     page = await call.connection.call_admin(RPC.SearchInbox, request)
-    listed = _SUMMARY | _DEADLINE
+    listed = _SUMMARY | _DEADLINE | _DEPUTY
     tasks = [{name: value for name, value in _describe(found).items() if name in listed} for found in page.tasks]
     content = {"user_tasks": tasks, "matches": page.matches, "missing_shards": list(page.missing_shards)}
     return json_response(content | schemas.next_page(page.bookmark))
@@ -129,9 +129,10 @@ _SUMMARY: dict[str, Schema] = {
     "title": schemas.described({"type": "object"}, "Up to four inputs of the run"),
 }
 _DEADLINE = {"deadline": schemas.described(schemas.TIME, "When the task is cancelled or reassigned")}
+_DEPUTY = {"deputy": schemas.described(schemas.TEXT, "Who may answer in place of the absent user")}
 _PAGE = schemas.page_of(
     "user_tasks",
-    schemas.object_of(_SUMMARY, _DEADLINE),
+    schemas.object_of(_SUMMARY, _DEADLINE | _DEPUTY),
     matches=schemas.described({"type": "integer"}, "Number of tasks on all pages"),
     missing_shards=schemas.described(schemas.array_of({"type": "integer"}), "If there are any, tasks are missing"),
 )
@@ -171,7 +172,7 @@ OPERATIONS = [
         "get_user_task",
         "Get a user task with its form",
         _get,
-        {200: ("The task", schemas.object_of(_SUMMARY | _DETAILS, _DEADLINE | _SIGNED_VALUES))},
+        {200: ("The task", schemas.object_of(_SUMMARY | _DETAILS, _DEADLINE | _DEPUTY | _SIGNED_VALUES))},
     ),
     _change_operation("claim", "Take a task; 409 if another user has it", {}),
     _change_operation("release", "Return a task to its group", {}),

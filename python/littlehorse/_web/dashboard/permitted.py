@@ -7,6 +7,7 @@ from collections.abc import Sequence
 import grpc
 
 from littlehorse._connection.admin.admin_pb2 import CallerProfile
+from littlehorse._connection.admin.owners import ON_CALL_PREFIX
 from littlehorse._connection.reads import PERMISSION_DENIED
 from littlehorse._connection.roles import has_right, named_versions
 from littlehorse._connection.rpc_table import RPC
@@ -17,8 +18,12 @@ from littlehorse.model import (
     ACL_EXTERNAL_EVENT,
     ACL_PRINCIPAL,
     ACL_TASK,
+    ACL_USER_TASK,
+    ACL_WORKFLOW,
     ALL_ACTIONS,
     READ,
+    RUN,
+    WRITE_METADATA,
     SearchWfSpecRequest,
     ServerACL,
     WfSpecId,
@@ -50,6 +55,36 @@ def closed_pages(profile: CallerProfile, acls: Sequence[ServerACL]) -> list[str]
         "servers": has_right(acls, ACL_ALL_RESOURCES, ALL_ACTIONS),
         "access": has_right(acls, ACL_PRINCIPAL, READ),
         "signatures": profile.may_read_runs and profile.may_read_all_tasks,
+        "people": has_right(acls, ACL_ALL_RESOURCES, ALL_ACTIONS),
+        "cases": bool(profile.user_id) and any(map(_may_start, acls)),
         "inbox": profile.has_inbox or profile.may_read_all_tasks,
     }
     return [page for page, may_open in is_open.items() if not may_open]
+
+
+def closed_actions(profile: CallerProfile, acls: Sequence[ServerACL]) -> list[str]:
+    """Returns the kinds of change that the user may make to nothing, whose buttons the pages leave out (08/E-6214)."""
+    # A right for certain names allows no request that only names a run.
+    operates = has_right(acls, ACL_WORKFLOW, RUN)
+    is_open = {
+        "start": any(map(_may_start, acls)),
+        "operate": operates,
+        "repair": operates or bool(profile.on_call_applications),
+        "hold": has_right(acls, ACL_WORKFLOW, WRITE_METADATA),
+        "send": any(_grants(acl, ACL_EXTERNAL_EVENT, RUN) for acl in acls),
+        "answer": profile.has_inbox or has_right(acls, ACL_USER_TASK, RUN),
+        "queue": operates or any(_grants(acl, ACL_TASK, it) for acl in acls for it in (RUN, WRITE_METADATA)),
+        "administer": has_right(acls, ACL_ALL_RESOURCES, ALL_ACTIONS),
+    }
+    return [action for action, may_act in is_open.items() if not may_act]
+
+
+def _grants(acl: ServerACL, resource: int, action: int) -> bool:
+    """Returns whether an ACL grants an action for any name of a resource."""
+    has_resource = not {resource, ACL_ALL_RESOURCES}.isdisjoint(acl.resources)
+    return has_resource and not {action, ALL_ACTIONS}.isdisjoint(acl.allowed_actions)
+
+
+def _may_start(acl: ServerACL) -> bool:
+    """Returns whether an ACL concerns the start of any workflow, as that of a requester does."""
+    return _grants(acl, ACL_WORKFLOW, RUN) and not acl.name.startswith(ON_CALL_PREFIX)

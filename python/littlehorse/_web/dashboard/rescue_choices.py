@@ -8,6 +8,7 @@ from littlehorse._connection.admin.admin_pb2 import RescuePlan, WfRunHistory
 from littlehorse._connection.reads import ABSENT_CODES, Call, ignoring
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations.rescue.requests import plan_in, rescue_plan
+from littlehorse._runs.story.outcome import outcome_of
 from littlehorse.model import ERROR, WfRun, WfRunId
 
 _PREVIEWED = (RescuePlan.POSSIBLE, RescuePlan.LATER_STEPS)
@@ -35,7 +36,7 @@ class RescueChoices:
 def rescue_choices(call: Call, run: WfRun) -> RescueChoices | None:
     """Returns None for a run that no rescue applies to."""
     history: WfRunHistory = call(RPC.GetWfRunHistory, run.id)
-    plan = plan_in(history)
+    plan = plan_in(history, is_of_cleanup=outcome_of(run).is_of_cleanup)
     if plan is None:
         return RescueChoices(rescue_plan(call, run.id), None) if run.status == ERROR else None
     return RescueChoices(plan, history.forced_rescue if history.HasField("forced_rescue") else None)

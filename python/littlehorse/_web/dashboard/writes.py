@@ -16,7 +16,7 @@ from littlehorse._connection.admin.client import request_class
 from littlehorse._connection.admin.struct_form import InvalidStruct, from_struct, to_struct
 from littlehorse._connection.reads import Call
 from littlehorse._connection.rpc import Rpc
-from littlehorse._operations import cancel, delete, forms, queues, repairs, schedules, stop
+from littlehorse._operations import cancel, delete, forms, holds, queues, repairs, schedules, stop
 from littlehorse._operations.migrate.stored_plans import put_plans_of_failed_runs
 from littlehorse._operations.refusal import OperationRefused
 from littlehorse._operations.rescue import execution, planning
@@ -49,7 +49,9 @@ _OPERATIONS: dict[str, Callable[[Call, Any], Message | None]] = {
     "ChangeInboxTask": forms.change_in_inbox,
     "DeleteCorrelatedEvent": lambda call, request: delete.delete_correlated_events(call, request.id),
     "DeleteScheduledWfRun": lambda call, request: delete_schedule(call, request.id),
+    "LiftLegalHold": holds.lift,
     "PauseTask": lambda call, request: queues.pause(call, request.task),
+    "PlaceLegalHold": holds.place,
     "PurgeTask": queues.purge_part,
     "ResumeTask": lambda call, request: queues.resume(call, request.task),
     "ResumeWfRun": lambda call, request: stop.resume(call, request.wf_run_id, request.thread_run_number),
@@ -67,6 +69,7 @@ FORWARDED_RPCS = (
     "PutCorrelatedEvent",
     "PutExternalEvent",
     "PutNotificationChannel",
+    "PutPerson",
     "PutSavedView",
     "PutUserTaskRunComment",
     "RunWf",

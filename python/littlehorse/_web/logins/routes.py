@@ -22,6 +22,8 @@ from google.protobuf.empty_pb2 import Empty
 from starlette.requests import Request
 from starlette.responses import Response
 
+from littlehorse._connection.admin.people_pb2 import RecordSignInRequest
+from littlehorse._connection.openid.tokens import SignedToken, email_of
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._process.loggers import logger_of
 from littlehorse._web.dashboard.pages import Viewer
@@ -146,6 +148,7 @@ class LoginRoutes:
         return cookie(f"{self._cookie_name}-problem", text, page_url, seconds=PROBLEM_SECONDS if problem else 0)
 
     def _create_session(self, request: Request, viewer: Viewer, id_token: str = "") -> str:
+        _record_sign_in(viewer.client, id_token)
         self._sessions.end(self._cookie(request))
         return self._sessions.create(viewer, id_token)
 
@@ -202,6 +205,18 @@ def require_same_origin(page_url: Any, origin: str) -> str:
     if not is_url or not page_url.startswith(f"{origin}/"):
         raise RequestError(400, "no place", "place must be the address of this page.")
     return str(page_url)
+
+
+def _record_sign_in(client: ServerClient, id_token: str) -> None:
+    """Tells the server how to reach the user. Many providers put the address only into the ID token."""
+    token = SignedToken.parse(id_token)
+    try:
+        client.call_admin(RPC.RecordSignIn, RecordSignInRequest(email=email_of(token.claims) if token else ""))
+    except (RequestError, grpc.RpcError) as error:  # an older server or a full disk must not prevent a login
+        logger.warning(
+            "The address of a login is not recorded: %r",
+            error.details() if isinstance(error, grpc.RpcError) else str(error),
+        )
 
 
 def _user_id(client: ServerClient) -> str:

@@ -52,7 +52,7 @@ from littlehorse.agents.earlier_runs.library_data import (
 )
 from littlehorse.agents.earlier_runs.memory_state import encode_position, trace_of
 from littlehorse.agents.recorded_values import SECRETS, attributes_of, encode_exactly
-from littlehorse.agents.run_data import names_in
+from littlehorse.agents.run_data import holders_of, names_in
 from littlehorse.agents.same_objects import Link, join, links_in
 
 DEPTH_MAX = 4
@@ -133,7 +133,7 @@ class BuiltDeps:
         differing = [path for path in new | dict(old) if new.get(path, _RESOURCE) != old.get(path, _RESOURCE)]
         # The change of an object covers its fields.
         known = set(differing)
-        outermost = [path for path in differing if known.isdisjoint(_holders_of(path)) and self.is_own(path)]
+        outermost = [path for path in differing if known.isdisjoint(holders_of(path)) and self.is_own(path)]
         changed: dict[str, object] = {}
         deleted = []
         for path in outermost:
@@ -160,7 +160,7 @@ class BuiltDeps:
 
     def field_of(self, path: str) -> str:
         """Returns a path without the keys of inner dicts, which may be secret."""
-        holders = (each for each in _holders_of(path) if not self._has_fields(_holder_in(self._root, f"{each}.")))
+        holders = (each for each in holders_of(path) if not self._has_fields(_holder_in(self._root, f"{each}.")))
         return next(holders, path)
 
     def find(self, path: str) -> Part | None:
@@ -182,7 +182,7 @@ class BuiltDeps:
         if path not in self._shared_parts:
             name = path.rpartition(".")[2].replace(_DOT, ".")
             self._shared_parts[path] = ids_of_parts(_fields_of(_holder_in(self._twin, path)).get(name))
-        holders = [self._root, *(_holder_in(self._root, f"{each}.") for each in _holders_of(path))]
+        holders = [self._root, *(_holder_in(self._root, f"{each}.") for each in holders_of(path))]
         return Surroundings(self._shared_parts[path], [each for each in holders if is_django_row(type(each))])
 
     @cached_property
@@ -290,7 +290,7 @@ class BuiltDeps:
 
 def data_below(snapshot: Mapping[str, object], path: str) -> Snapshot:
     """Returns the JSON of a field and of the fields in it, which is the same in every process."""
-    below = {each: data for each, data in snapshot.items() if path in (each, *_holders_of(each))}
+    below = {each: data for each, data in snapshot.items() if path in (each, *holders_of(each))}
     return {each: data for each, data in below.items() if not _has_only_key(data, _HOLDER, _IDENTITY, UNRECORDABLE)}
 
 
@@ -383,10 +383,6 @@ def _digest_of_table(table: Any) -> str:
         cells = part.__array__()
         digest.update(repr(cells.tolist()).encode() if cells.dtype.hasobject else cells.tobytes())
     return digest.hexdigest()
-
-
-def _holders_of(path: str) -> list[str]:
-    return [path[:index] for index, character in enumerate(path) if character == "."]
 
 
 def _holder_in(root: object, path: str, *, may_load: bool = False) -> object:

@@ -12,6 +12,7 @@ from littlehorse._connection.admin.admin_pb2 import DeleteLimitRequest, ListLimi
 from littlehorse._connection.admin.schedules import DEFAULT_OVERLAP, CatchUp, Overlap, set_dates
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.limit_numbers import is_pause
+from littlehorse._operations.holds import list_holds
 from littlehorse._runs.fallback.names import named_task
 from littlehorse._text.definition_names import definition_name
 from littlehorse._text.run_ids import run_id_of
@@ -31,6 +32,7 @@ from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import Conflict, StartsFailed
 from littlehorse.client.events import SentEvent
 from littlehorse.client.forms import OPEN, UserTaskStatus
+from littlehorse.client.holds import LegalHold, hold_of
 from littlehorse.client.keys import Key, id_of_key, key_text, user_task_id_of
 from littlehorse.client.other_versions import is_same_schedule, record_type
 from littlehorse.client.run_lists import RunFilters, RunPage, search_request
@@ -560,6 +562,10 @@ class AsyncClient:
     async def delete_limit(self, name: str) -> None:
         """Deletes a limit. Work that was waiting for it continues. Raises NotFound if there is none."""
         await self._connection.call_admin(RPC.DeleteLimit, DeleteLimitRequest(name=definition_name(name)))
+
+    async def holds(self) -> list[LegalHold]:
+        """Returns the legal holds that are in force, oldest first."""
+        return list(map(hold_of, await self._connection.fetch_with(list_holds)))
 
     async def user_task(self, id: str) -> AsyncUserTask:
         """Finds a user task. Raises NotFound if it does not exist.

@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 
 from littlehorse._connection.admin.run_start_pb2 import StartWfRunRequest, StartWfRunResponse
 from littlehorse._connection.reads import UNIMPLEMENTED
-from littlehorse._connection.refusals import reason_of
+from littlehorse._connection.refusals import input_difference, reason_of
 from littlehorse._connection.start_fields import with_call_key, with_key
 from littlehorse._definitions.calls import BINDING_INPUT
 from littlehorse._runs.fallback.names import is_job_workflow
@@ -224,7 +224,7 @@ class AsyncPreparedStart[R = Any](ABC):
             reason = reason_of(refused.__cause__)
             if not self._has_key_of_call() or reason.code != "OTHER_INPUTS":
                 raise
-            names = reason.parameters["difference"].rpartition(": ")[2].rstrip(".")
+            names = input_difference(refused.__cause__).rpartition(": ")[2].rstrip(".")
             raise InvalidRequest(
                 f"An earlier attempt of this task has started run {reason.parameters['run']} with the same call, but "
                 f"with another default or secret in {names}. Give it the same value in each attempt, or give the start "

@@ -13,6 +13,7 @@ from littlehorse._connection.admin.admin_pb2 import (
     ExceptionDetails,
     SetVariableRequest,
 )
+from littlehorse._connection.admin.legal_holds_pb2 import LiftLegalHoldRequest, PlaceLegalHoldRequest
 from littlehorse._connection.polling import POLL_SECONDS_MAX, delay_after
 from littlehorse._definitions.spec_extensions import (
     MIGRATION_SECONDS,
@@ -21,7 +22,7 @@ from littlehorse._definitions.spec_extensions import (
     TASK_REQUEST_PREFIX,
     is_resumable,
 )
-from littlehorse._operations import cancel, correct, rerun, stop
+from littlehorse._operations import cancel, correct, holds, rerun, stop
 from littlehorse._operations.correct.effects import report_correction, report_rerun
 from littlehorse._operations.delete import delete_run
 from littlehorse._operations.migrate import stored_plans
@@ -44,6 +45,7 @@ from littlehorse.client.asynchronous.run_end import read_at_end, read_result
 from littlehorse.client.asynchronous.sending import has_closed_handler, post_to_run, send_to_run
 from littlehorse.client.asynchronous.thrown_events import new_events
 from littlehorse.client.asynchronous.user_task import AsyncForms, AsyncUserTask
+from littlehorse.client.case_export.archive import export_case
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import (
     ClientError,
@@ -64,6 +66,7 @@ from littlehorse.client.events import (
 )
 from littlehorse.client.failures import failure_of, failure_of_deleted, reasons
 from littlehorse.client.following import Progress, StepChange
+from littlehorse.client.holds import LegalHold, hold_of
 from littlehorse.client.keys import Key, new_id
 from littlehorse.client.other_versions import record_type
 from littlehorse.client.outgoing_events import IfMissing, OutgoingEvent, Recipient
@@ -475,12 +478,40 @@ class AsyncRun[R = Any]:
         """Deletes the run with its history. Has no effect if it does not exist.
 
         An open or failed run is cancelled first, with its child runs. Raises Conflict if its `finally` blocks fail or
-        take more than 40 seconds; the server then deletes it when they have ended.
+        take more than 40 seconds; the server then deletes it when they have ended. Also raises Conflict, and changes
+        nothing, if its case has a legal hold.
 
         Args:
             force: Deletes the run at once, skipping the `finally` blocks or whatever remains of them.
         """
         await self._connection.fetch_with(partial(delete_run, id=self.wf_run_id, force=force))
+
+    async def place_hold(self, reason: str) -> LegalHold:
+        """Keeps the whole case from retention, deletion and erasure, until the hold is lifted. Its runs go on.
+
+        The case is the tree to which this run belongs. A second call with the same reason returns the same hold.
+        """
+        request = PlaceLegalHoldRequest(wf_run_id=self.wf_run_id, reason=reason)
+        return hold_of(await self._connection.fetch_with(partial(holds.place, request=request)))
+
+    async def lift_hold(self, reason: str, *, number: int | None = None) -> LegalHold:
+        """Lifts a hold of the case, which needs the right `override-signatures`.
+
+        Raises Conflict if the case has no hold, or has several and you give no `number`.
+        """
+        request = LiftLegalHoldRequest(wf_run_id=self.wf_run_id, reason=reason, number=number)
+        return hold_of(await self._connection.fetch_with(partial(holds.lift, request=request)))
+
+    async def holds(self) -> list[LegalHold]:
+        """Returns the legal holds of the case, including the lifted ones, oldest first."""
+        return list(map(hold_of, await self._connection.fetch_with(partial(holds.list_holds, id=self.wf_run_id))))
+
+    async def export(self) -> bytes:
+        """Returns the whole case as a ZIP archive, with a page `index.html` for auditors.
+
+        It has the history, documents, answers and signatures that you may read, and says which parts it lacks.
+        """
+        return (await self._connection.fetch_with(partial(export_case, id=self.wf_run_id))).content
 
     async def rescue(
         self,

@@ -193,7 +193,7 @@ class AsyncUserTask:
         current = await self._connection.fetch_with(lambda call: submit_answers(call, found, user, results))
         await self._update(current)
         with as_conflict():
-            require_accepted(found.task, current, user, results)
+            require_accepted(found.task, current, forms.answering_user(found, user), results)
 
     async def cancel(self) -> None:
         """Cancels the task without answers. The run fails at this step unless the workflow handles the failure."""

@@ -7,33 +7,37 @@ is read page by page, and each page is converted to text on its own.
 from __future__ import annotations
 
 import math
+from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import TypedDict
+from typing import NamedTuple, TypedDict
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse._connection.admin.admin_pb2 import FoundSignature, InboxTask
 from littlehorse._connection.admin.signed_forms_pb2 import ExportSignaturesRequest, ForcedChange, FormSignature
-from littlehorse._connection.reads import Call
+from littlehorse._connection.reads import ABSENT_CODES, Call, ignoring
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.form_json import finite, reported_field
-from littlehorse._runs.signatures import Difference, Signature, kind_name, precedes
+from littlehorse._runs.signatures import DECISION, Difference, Signature, kind_name, precedes
 from littlehorse._text.csv_table import Cell, csv_rows
 from littlehorse._text.json_numbers import write_json
-from littlehorse._text.run_ids import run_name
+from littlehorse._text.run_ids import run_id_of, run_name
 from littlehorse._values.readers.json_text import read_json
 from littlehorse._values.readers.timestamps import from_milliseconds
 from littlehorse.client.catalog.answers import Answers
+from littlehorse.client.catalog.later_calls.approvals import ANSWER, SIGNER
+from littlehorse.client.catalog.later_calls.reading import Gap, read_calls
+from littlehorse.client.catalog.later_calls.verdicts import SeenValues, Verdict, compare
 from littlehorse.client.catalog.schemas import to_exact_json
 from littlehorse.model import VariableValue, WfRunId
 
 PAGE_SIZE = 100
 _WHOLE_EXPORT_PAGE_SIZE = 1000
 """The largest page. Each page makes the server flush its stores."""
-UNCHECKED = "the code of tasks and agents"
-"""What an entry says nothing about, because workers execute it without a version (06/E-6515)."""
+UNCHECKED = "the code of tasks and agents, values that the form did not show, and calls before the form opened"
+"""What an entry says nothing about (06/E-6515). Workers execute that code without a version."""
 
 
 class ExportedChange(TypedDict):
@@ -49,8 +53,8 @@ class ExportedChange(TypedDict):
     is_after_signature: bool
 
 
-class ExportedSignature(TypedDict):
-    """A signature as JSON. 06/E-5770 describes the fields."""
+class StoredSignature(TypedDict):
+    """The fields of a signature that do not depend on the steps of its case."""
 
     run: str
     workflow: str
@@ -73,9 +77,21 @@ class ExportedSignature(TypedDict):
     changes: list[ExportedChange]
     remark: str | None
     unchecked: str
+    is_by_deputy: bool
+
+
+class ExportedSignature(StoredSignature, Verdict):
+    """A signature as JSON. 06/E-5770 describes the fields."""
 
 
 COLUMNS = tuple("time (UTC)" if name == "time" else name for name in ExportedSignature.__annotations__)
+
+
+class StoredEntry(NamedTuple):
+    """A signature, and the time at which its form opened, if that is still stored."""
+
+    signature: StoredSignature
+    opened_ms: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,6 +113,19 @@ class ExportPage:
 
 def read_page(call: Call, selection: Selection, bookmark: bytes = b"", limit: int = PAGE_SIZE) -> ExportPage:
     """Returns about `limit` signatures. Raises grpc.RpcError."""
+    entries, next_bookmark = read_stored(call, selection, bookmark, limit)
+    cases: defaultdict[str, list[StoredEntry]] = defaultdict(list)
+    for entry in entries:
+        cases[entry.signature["run"].partition("_")[0]].append(entry)
+    verdicts: dict[_Identity, Verdict] = {}
+    for root, own in cases.items():
+        is_whole = selection == Selection(WfRunId(id=root)) and not (bookmark or next_bookmark)
+        verdicts |= _verdicts(call, root, own, is_whole)
+    return ExportPage([{**it, **verdicts[_identity(it)]} for it, _ in entries], next_bookmark)
+
+
+def read_stored(call: Call, selection: Selection, bookmark: bytes, limit: int) -> tuple[list[StoredEntry], bytes]:
+    """Returns a page and its bookmark without reading the steps of any run. Raises grpc.RpcError."""
     earliest, latest = selection.earliest, selection.latest
     request = ExportSignaturesRequest(
         wf_run_id=selection.run,
@@ -106,7 +135,56 @@ def read_page(call: Call, selection: Selection, bookmark: bytes = b"", limit: in
         bookmark=bookmark,
     )
     page = call(RPC.ExportSignatures, request)
-    return ExportPage([entry for found in page.signatures for entry in _entries(found, request)], page.bookmark)
+    return [entry for found in page.signatures for entry in _entries(found, request)], page.bookmark
+
+
+type _Identity = tuple[str, str | None, str, str]
+
+
+def _identity(signature: StoredSignature) -> _Identity:
+    return signature["run"], signature["user_task"], signature["time"], signature["signer"]
+
+
+def _verdicts(call: Call, root: str, selected: list[StoredEntry], is_whole: bool) -> dict[_Identity, Verdict]:
+    """Compares the calls of a case with all its signatures. `is_whole` says that these are the selected ones."""
+    all_of_case = selected if is_whole else _signatures_of(call, root)
+    seen = {_identity(it.signature): _seen(it) for it in (*(all_of_case or ()), *selected)}
+    case = read_calls(call, root, min(it.since_ms for it in seen.values()))
+    if all_of_case is None:
+        case.gaps.append(Gap(math.inf, f"the caller may not read all signatures of {root}"))
+    own = set(seen)
+    for rerun, start_ms in case.reruns.items():
+        for entry in _signatures_of(call, rerun) or ():
+            if (new := _seen(entry)).time_ms >= start_ms:
+                seen.setdefault(_identity(entry.signature), new._replace(lists_calls=False))
+    return {key: it for key, it in zip(seen, compare(list(seen.values()), case), strict=True) if key in own}
+
+
+def _signatures_of(call: Call, run: str) -> list[StoredEntry] | None:
+    """Returns the signatures of a run and its descendants; None if they cannot be read."""
+    with ignoring(*ABSENT_CODES):
+        found, bookmark = read_stored(call, Selection(run_id_of(run)), b"", _WHOLE_EXPORT_PAGE_SIZE)
+        while bookmark:
+            more, bookmark = read_stored(call, Selection(run_id_of(run)), bookmark, _WHOLE_EXPORT_PAGE_SIZE)
+            found += more
+        return found
+    return None
+
+
+def _seen(entry: StoredEntry) -> SeenValues:
+    """Returns what a signature covers. A doubtful answer covers nothing, which can only make more values unseen."""
+    signature, run = entry.signature, entry.signature["run"]
+    time_ms = round(datetime.fromisoformat(signature["time"]).timestamp() * 1000)
+    answer, shown, signer = signature["answer"] or {}, signature["values"], signature["signer"]
+    seen = SeenValues(time_ms, signature["user_task"] or run, signer, None, run=run, opened_ms=entry.opened_ms)
+    if shown is None:
+        return seen._replace(reason="The values of this form were not recorded, so it covers no call.")
+    if signature["is_refused"]:
+        return seen._replace(reason="This answer was refused, so it covers no call.")
+    if denied := next((name for name, it in answer.items() if it is False and DECISION.fullmatch(name)), None):
+        return seen._replace(reason=f"This answer has {denied} = false, so it covers no call.")
+    values = {**shown, ANSWER: answer, SIGNER: signer}
+    return seen._replace(values=values, replaced_prefill=signature["replaced_prefill"])
 
 
 def read_pages(call: Call, selection: Selection) -> Iterator[ExportPage]:
@@ -149,15 +227,17 @@ def _cell(content: object) -> Cell:
     return content if content is None or isinstance(content, str) else write_json(content)
 
 
-def _entries(found: FoundSignature, request: ExportSignaturesRequest) -> Iterable[ExportedSignature]:
+def _entries(found: FoundSignature, request: ExportSignaturesRequest) -> Iterable[StoredEntry]:
     if found.HasField("form"):
         signature = Signature(found.form, found.history, list(found.changes), found.is_refused)
-        return [_exported(signature, read_json(found.answer))]
+        task = found.form.task
+        opened_ms = task.scheduled_time.ToMilliseconds() if task.HasField("scheduled_time") else None
+        return [StoredEntry(_exported(signature, read_json(found.answer)), opened_ms)]
     latest_ms = request.latest_ms if request.HasField("latest_ms") else math.inf
-    return _deleted_signatures(found, request.earliest_ms, latest_ms)
+    return map(StoredEntry, _deleted_signatures(found, request.earliest_ms, latest_ms))
 
 
-def _deleted_signatures(found: FoundSignature, earliest_ms: int, latest_ms: float) -> Iterator[ExportedSignature]:
+def _deleted_signatures(found: FoundSignature, earliest_ms: int, latest_ms: float) -> Iterator[StoredSignature]:
     """Yields what is left of the signatures of a run's earlier generations (06/E-5776)."""
     history, deleted = found.history, found.history.deleted_signatures
     for number, entry in enumerate(deleted.latest):
@@ -195,10 +275,11 @@ def _deleted_signatures(found: FoundSignature, earliest_ms: int, latest_ms: floa
                 "changes": changes,
                 "remark": remark,
                 "unchecked": UNCHECKED,
+                "is_by_deputy": signature.HasField("absent_account"),
             }
 
 
-def _exported(found: Signature, answer: dict[str, object]) -> ExportedSignature:
+def _exported(found: Signature, answer: dict[str, object]) -> StoredSignature:
     form, history = found.form, found.history
     task, signature = form.task, form.signature
     run = run_name(task.id.wf_run_id)
@@ -230,6 +311,7 @@ def _exported(found: Signature, answer: dict[str, object]) -> ExportedSignature:
         "changes": changes,
         "remark": f"The form showed its signer these masked values in full: {masked}." if masked else None,
         "unchecked": UNCHECKED,
+        "is_by_deputy": signature.HasField("absent_account"),
     }
 
 

@@ -47,7 +47,7 @@ from littlehorse.durable.options import attempt_options, whole_seconds
 from littlehorse.exceptions import SerdeException
 from littlehorse.lh_struct import is_lh_struct
 from littlehorse.model import TaskDef, VariableDef, VariableType, VariableValue
-from littlehorse.worker.task_arguments import in_order_of, misplaced_parameters
+from littlehorse.worker.task_arguments import in_order_of, misplaced_parameters, missing_masks
 from littlehorse.worker.task_definition import (
     default_name,
     implementation_of,
@@ -208,6 +208,8 @@ class JobCall:
             ordered = in_order_of(task_def, self._parameters()[: len(task_def.input_vars)])
             for text in misplaced_parameters(list(map(input_name, ordered)), task_def):
                 raise TypeError(f"The declaration of {self.name} differs from its TaskDef: {text}")
+            if refusal := missing_masks(self.name, (it.name for it in ordered), self.task.options.masked, task_def):
+                raise TypeError(refusal)
         rules = self.call_rules
         inputs, options = (
             self._inputs_with_binding(task_def, rules) if rules.needs_binding else self._inputs(task_def, rules)

@@ -10,18 +10,21 @@ from typing import Any, NamedTuple
 from littlehorse._definitions.calls import BINDING_ANNOTATION, BINDING_INPUT, Arguments, CallRules, as_omitted
 from littlehorse._text.definition_names import definition_name
 from littlehorse._values.compiled import converter_for
+from littlehorse._values.compiled.checks import is_plain_json
 from littlehorse._values.converter import ValueMismatch
-from littlehorse._values.notes.annotations import has_aliases
+from littlehorse._values.converter.type_hints import to_typed_value
+from littlehorse._values.notes.annotations import full_codec_for, has_aliases
 from littlehorse._values.passing.arguments import received
 from littlehorse._values.passing.booleans import written_with_numbers
 from littlehorse._values.passing.conditions import has_raw_validators, has_validators, validated_argument
+from littlehorse._values.passing.sending import is_wrapped
 from littlehorse._values.schemas import schema_of
 from littlehorse._values.schemas.own_classes import sent_by_python
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.values import by_annotation, require_real_secrets
 from littlehorse.durable.definitions import AnyDefinition, TaskDefinition, WorkflowDefinition
 from littlehorse.exceptions import SerdeException
-from littlehorse.model import VariableValue
+from littlehorse.model import TypeDefinition, VariableValue
 from littlehorse.utils import to_variable_value
 from littlehorse.worker.task_definition import input_name
 
@@ -178,9 +181,11 @@ def checked_input(value: Any, annotation: Any, name: str) -> VariableValue:
 @by_annotation
 def _writer_of(annotation: Any) -> Callable[[Any], VariableValue]:
     write = converter_for(annotation).argument_writer("the argument")
-    write_value = partial(
+    write_value: Callable[[Any], VariableValue] = partial(
         written_with_numbers, lambda value: VariableValue.FromString(write(value)), annotation=annotation
     )
+    if has_raw_validators(annotation) and not is_wrapped(codec := full_codec_for(annotation)):
+        write_value = partial(_write_for_raw_validator, write_value, codec.definition)
     if "$defs" not in schema_of(annotation, has_defaults=False):
         return write_value
 
@@ -190,6 +195,20 @@ def _writer_of(annotation: Any) -> Callable[[Any], VariableValue]:
         return sent_by_python(write_value(value), value, has_schema=False) if is_data else write_value(value)
 
     return write_records
+
+
+def _write_for_raw_validator(
+    write: Callable[[Any], VariableValue], declared: TypeDefinition, value: object
+) -> VariableValue:
+    """Sends plain data as it is, because only the validator can say whether it fits, as "1,000" may for a Decimal."""
+    is_single = isinstance(value, (str, int, float))
+    if is_single and declared.WhichOneof("defined_type") in ("inline_array_def", "inline_map_def"):
+        wanted, given = "list" if declared.HasField("inline_array_def") else "dict", type(value).__name__
+        raise TypeError(
+            f"it is a {given}, but the server requires a {wanted} before any validator runs. Pass a {wanted}, or add "
+            f"`| {given}` to the type inside its Annotated"
+        )
+    return to_typed_value(value, declared) if is_plain_json(value) else write(value)
 
 
 def require_clear_options(workflow: WorkflowDefinition[..., Any], positional: Sequence[Any], has_inputs: bool) -> None:

@@ -21,6 +21,7 @@ Nothing here talks to a server; `serving/` does that. Open `execution.py` first.
 | `call_trace.py`, `log.py` | report what people see of a run: how its calls are nested, and what it has logged |
 | `repairs.py` | the worker's part of rescues and reruns |
 | `losses.py`, `unstarted_calls.py`, `excused_calls.py` | fail a run with an unread failure or a forgotten call |
+| `pools/` | fails a run that would lose the items of a queue, or wait for dead workers |
 | `cleanup.py` | tells the failures of a cleanup from the errors that a cancellation has given up |
 | `skipped_results.py` | keeps a workflow from using the result of a skipped step |
 | `failed_handlers.py` | makes a handler of an event that has failed wait for a rescue |

@@ -81,7 +81,7 @@ from littlehorse.durable.services.names import SEPARATOR, keys_of, names_in
 from littlehorse.durable.state.heap import Heap
 from littlehorse.durable.state.placeholders import Absent
 from littlehorse.durable.state.table import Table
-from littlehorse.durable.values.signed import signed_answer
+from littlehorse.durable.values.signed import SigningTime, signed_answer
 from littlehorse.durable.values.user_tasks import accepting_timedeltas
 from littlehorse.worker.calling.activations import CannotExecute
 
@@ -579,8 +579,8 @@ class Entries(Table):
         return None if number is None else self.facts["functions"][number]
 
 
-def _answer_with_values(answer: object, user: str, actor: str, time_ms: int) -> object:
-    return signed_answer(answer, user, actor, time_ms, runtime.scope.host.bind_signature(user))
+def _answer_with_values(answer: object, user: str, actor: str, time: SigningTime) -> object:
+    return signed_answer(answer, user, actor, time, runtime.scope.host.bind_signature(user, answer))
 
 
 def _codes_in(code: CodeType) -> Iterator[CodeType]:

@@ -50,7 +50,7 @@ from littlehorse.durable.activation.failed_handlers import NO_HOLDS, Holds
 from littlehorse.durable.activation.host import RunHost
 from littlehorse.durable.activation.joins import add_joins
 from littlehorse.durable.activation.log import WorkflowLogger
-from littlehorse.durable.activation.losses import find_loss
+from littlehorse.durable.activation.losses import excuse_losers, find_loss, unread_failures
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.open_contexts import note_open_contexts, require_own_contexts
 from littlehorse.durable.activation.outcomes import Delivery
@@ -173,7 +173,7 @@ class _Activation:
         self._program = state.program
         self._loop = state.loop
         self._masks = Masks(state.program, state.notes)
-        self.host = RunHost(state.program, request, self._masks)
+        self.host = RunHost(state.program, request, self._masks, state.notes)
         self._variables = Variables(state, request, self._masks)
         self._shortcuts = Shortcuts(state, request, self._variables, self._masks)
         self._delivery = Delivery(state, request, self.host, holds)
@@ -283,6 +283,7 @@ class _Activation:
         """Has the heap write what has changed."""
         self.next_stage = _Activation.add_variables
         if (self._scope.unstarted or self._loop.neglected) and self.host.forbids_losses:
+            excuse_losers()
             update_duties(self._state)
         self._state.write()
 
@@ -402,6 +403,8 @@ class _Activation:
         text = f"waits at {', '.join(lines)} for something that no branch can do any more"
         if main.done():
             raise Fault(f"The workflow function has ended, but a branch {text}")
+        if self.host.forbids_losses and not self._delivery.is_cancelled() and unread_failures(self._loop):
+            return  # `find_loss` fails the run
         _log.warning("The run %s %s. Only a cancellation ends it", self._request.run_id, text)
 
     def _needs_cleanup(self) -> bool:

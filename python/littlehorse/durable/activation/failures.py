@@ -7,7 +7,8 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from littlehorse._connection.admin.workflow_activation_pb2 import OperationOutcome
-from littlehorse._definitions.spec_extensions import TASK_FRAMES, WORKFLOW_FRAMES
+from littlehorse._definitions.missing_results import MissingResult, Remedy
+from littlehorse._definitions.spec_extensions import SKIPPED_RESULT, TASK_FRAMES, WORKFLOW_FRAMES
 from littlehorse._values.libraries import EXPIRED_ROW_ADVICE, EXPIRED_ROW_ERROR
 from littlehorse.durable.activation.exceptions import ExceptionReader
 from littlehorse.durable.activation.masks import MASKED_FAILURE, Masks
@@ -18,9 +19,24 @@ from littlehorse.durable.primitives import UserTaskCancelled
 from littlehorse.durable.state import tracebacks
 from littlehorse.worker.calling.exception_details import fields_of
 
+_SKIP_ADVICE: dict[Remedy, str] = {
+    "retry": "A rescue retries the step, or supplies its result",
+    "correction": "Correct that variable, and rescue the run",
+    "rerun": "Start a rerun from that step",
+}
+
 
 class ServerFault(Fault):
     """A failure of the server, such as a missing definition, for which Python has no exception."""
+
+
+class SkipFault(Fault):
+    """The error of a run that needs the result of a skipped step, perhaps by reading its variable."""
+
+    def __init__(self, step: str, variable: str = "", remedy: Remedy = "retry") -> None:
+        lack = f"'{variable}' has no value. {_SKIP_ADVICE[remedy]}"
+        super().__init__(f"{step} was skipped, so {lack if variable else 'it has no result. A rescue retries it'}")
+        self.missing = MissingResult(remedy, variable)
 
 
 def exception_of(outcome: OperationOutcome, form: str | None, program: Program) -> BaseException:
@@ -70,7 +86,9 @@ def failure_data(error: BaseException, masks: Masks | None = None) -> tuple[dict
         failure["classes"] = _with_aliases(failure["classes"], host.program.facts.get("aliases", {}))
     if type(error).__name__ == EXPIRED_ROW_ERROR and SOURCE not in vars(error):
         failure["text"] += f". {EXPIRED_ROW_ADVICE}"
-    if not isinstance(error, Fault):
+    if isinstance(error, SkipFault):
+        failure["fields"][SKIPPED_RESULT] = error.missing._asdict()
+    elif not isinstance(error, Fault):
         has_causes = masks is None or not any(map(masks.hides_error, related(error, set(), has_contexts=True)))
         failure["fields"] = fields_of(error, failure["fields"], has_causes=has_causes)
     failure["fields"][WORKFLOW_FRAMES] = tracebacks.entries_of(error.__traceback__)

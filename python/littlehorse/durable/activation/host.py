@@ -28,6 +28,7 @@ from littlehorse._values.readers.schema_values import screened
 from littlehorse._values.registry.hooks import SentChanges
 from littlehorse._values.schemas import schema_of
 from littlehorse.durable.activation.excused_calls import excuse_interrupted_calls
+from littlehorse.durable.activation.failures import SkipFault
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.new_members import leave_to_newer_worker
 from littlehorse.durable.activation.program import Program
@@ -36,7 +37,13 @@ from littlehorse.durable.activation.requests import OWN_FUNCTIONS, REQUESTS
 from littlehorse.durable.activation.signed_values.calls import CHECKED_KINDS, check_call
 from littlehorse.durable.activation.signed_values.forms import bind_signature
 from littlehorse.durable.activation.signed_values.watcher import Watcher
-from littlehorse.durable.activation.skipped_results import gathering_of, ignores_result, may_use_results
+from littlehorse.durable.activation.skipped_results import (
+    gathering_of,
+    ignores_result,
+    may_use_results,
+    refuse_skipped_variable,
+)
+from littlehorse.durable.format.notes import Notes
 from littlehorse.durable.machine.failures import UNREADABLE
 from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.futures import Future
@@ -44,6 +51,7 @@ from littlehorse.durable.machine.operations import Call, Definition
 from littlehorse.durable.machine.scope import Fault, Request, scope
 from littlehorse.durable.misuse import refusal_text
 from littlehorse.durable.state import tracebacks
+from littlehorse.durable.values.finished_prefills import read_prefilled, unstable_parts
 from littlehorse.exceptions import SerdeException
 from littlehorse.logs import Log
 from littlehorse.worker.calling.masked_texts import MASK
@@ -73,8 +81,9 @@ class RunHost:
     cancellation_for: Callable[[Fault], BaseException | None] = staticmethod(lambda _: None)
     """See `Host`. The activation of a cancelled run sets it."""
 
-    def __init__(self, program: Program, request: ActivationRequest, masks: Masks) -> None:
+    def __init__(self, program: Program, request: ActivationRequest, masks: Masks, notes: Notes) -> None:
         self.program = program
+        self._notes = notes
         self._request = request
         self._repeats_calls = request.repeats_calls
         self.plan = program.plan
@@ -143,11 +152,15 @@ class RunHost:
             self.watcher = scope.watcher = Watcher(self.program, self._request, self.masks)
         return self.watcher
 
-    def bind_signature(self, signer: str) -> dict[str, object]:
+    def bind_signature(self, signer: str, answer: object) -> dict[str, object]:
         """See `Host`."""
-        return {} if self.watcher is None else bind_signature(self.watcher, signer)
+        return {} if self.watcher is None else bind_signature(self.watcher, signer, answer)
 
-    def read_content(self, content: Any, annotation: Any, what: str) -> Any:
+    def unstable_parts(self, form: Any, prefill: Any) -> Any:
+        """See `Host`."""
+        return None if prefill is None else unstable_parts(form, prefill)
+
+    def read_content(self, content: Any, annotation: Any, what: str, unstable: Any = None) -> Any:
         """See `Host`."""
         is_noted = type(content) is NotedContent
         if annotation in (Any, object) and not is_noted:
@@ -155,7 +168,10 @@ class RunHost:
         try:
             data = with_files(content, annotation, self.forbids_losses) if what == _ANSWER else content
             is_validated = self.forbids_losses and has_validators(annotation)
-            value = (read_entering_content if is_validated else read_data)(data, annotation, what.capitalize())
+            if unstable is not None:
+                value = read_prefilled(data, annotation, unstable, what)
+            else:
+                value = (read_entering_content if is_validated else read_data)(data, annotation, what.capitalize())
             if what in self.plan.unchecked_events and annotation not in (Any, object):
                 _require_fit(content.data if is_noted else content, value, annotation, what, is_validated)
         except Exception as error:  # the code of a class may raise anything
@@ -216,6 +232,16 @@ class RunHost:
         if scope.unstarted or scope.loop.neglected:
             excuse_interrupted_calls(self.program, frame, is_own_error)
 
+    def on_unbound(self, error: NameError) -> None:
+        """See `Host`."""
+        refuse_skipped_variable(self._notes, error)
+
+    def is_discarding(self) -> bool:
+        """See `Host`."""
+        gathering: Any = gathering_of(scope.callback[0]) if scope.task is None and scope.callback else None
+        is_collecting = gathering is not None and gathering.returns_exceptions and not gathering.is_cancelled
+        return is_collecting and not may_use_results(self.program, gathering)
+
     def require_ignored_result(self, skipped: Future, is_awaited: bool) -> None:
         """See `Host`."""
         if scope.task is not None:
@@ -225,7 +251,7 @@ class RunHost:
             is_ignored = gathering is not None and not may_use_results(self.program, gathering)
         if not is_ignored:
             name, operation = skipped.value
-            fault = Fault(f"{name} was skipped, so it has no result")
+            fault = SkipFault(name)
             vars(fault)[UNREADABLE] = operation
             raise fault
 

@@ -49,6 +49,7 @@ from littlehorse.durable.activation.failed_handlers import (
 from littlehorse.durable.activation.host import RunHost
 from littlehorse.durable.activation.new_fields import keep_new_fields
 from littlehorse.durable.activation.new_members import leave_to_newer_worker
+from littlehorse.durable.activation.pools.remaining_work import PoolGuard
 from littlehorse.durable.activation.read_only_requests import HandlerSnapshot
 from littlehorse.durable.activation.repairs import REPAIR_NOTES, Repairs
 from littlehorse.durable.activation.run_state import RunState
@@ -73,6 +74,9 @@ _FINISHED = OperationOutcome.FINISHED
 _FAILED = OperationOutcome.FAILED
 _CANCELLED = OperationOutcome.CANCELLED
 _RUN_CANCELLED = OperationOutcome.RUN_CANCELLED
+
+_FAULTS_OF_RUN = (Fault, failures.ServerFault, failures.SkipFault)
+"""The other subclasses of Fault concern the worker."""
 
 
 class MustReorder(Exception):
@@ -125,7 +129,7 @@ class Delivery:
         self.idle = {request.branch}
         """The branches whose threads have left their nodes. 0 stands for a thread without a branch."""
         self.halting_error: BaseException | None = None
-        """The exception of the workflow function if it is a technical error. No further code runs after it."""
+        """The technical error that ends the run, usually that of the workflow function. No code runs after it."""
         self.repairs: Repairs | None = None
         """None while the activation has nothing to do with failures and timers."""
         self.is_rescued = request.is_rescued
@@ -265,7 +269,7 @@ class Delivery:
         The Fault would otherwise end the run without its `finally` blocks. One in the cleanup itself stays an error.
         `operation` is given if the Fault concerns its outcome.
         """
-        if type(fault) not in (Fault, failures.ServerFault) or not self.is_cancelled():  # others concern the worker
+        if type(fault) not in _FAULTS_OF_RUN or not self.is_cancelled():
             return None
         has_begun_cleanup = self._has_raised_cancellation or self._cancelled_in == self._request.run_id
         if has_begun_cleanup and not (operation is not None and operation.is_stopping):
@@ -297,12 +301,17 @@ class Delivery:
         else:
             if scope.paused and not may_hold(main):
                 cancel_paused(self._state)
-            if error is None and self._loop.busy_handlers and scope.host.forbids_losses and not self.is_cancelled():
-                self._wind_down_with_handlers()
-            else:
+            if error is not None or self.is_cancelled() or not scope.host.forbids_losses:
                 self._loop.wind_down(spares_work=error is None)
+                return
+            guard = PoolGuard(self._state, self.is_rescued)
+            if self._loop.busy_handlers:
+                self._wind_down_with_handlers(guard)
+            else:
+                self._loop.wind_down(spares_work=True, guard=guard)
+            self.halting_error = guard.halting_error
 
-    def _wind_down_with_handlers(self) -> None:
+    def _wind_down_with_handlers(self, guard: PoolGuard) -> None:
         """Raises Fault if the return of the workflow cancels a handler. After a rescue, it waits for them instead."""
         loop, notes = self._loop, self._state.notes
         if self.is_rescued or "awaits_handlers" in notes:
@@ -311,11 +320,11 @@ class Delivery:
                 listener.cancel()
             loop.run()
             if not loop.busy_handlers:
-                loop.wind_down(spares_work=True)
+                loop.wind_down(spares_work=True, guard=guard)
             return
         events = {number: task.event or scope.handlers.get(number, "") for number, task in loop.tasks.items()}
         handlers = {task: events[number] for number, task in loop.tasks.items() if not task.cancels}
-        loop.wind_down(spares_work=True)
+        loop.wind_down(spares_work=True, guard=guard)
         for task, event in handlers.items():
             if task.cancelled() and event and not event.startswith(REQUEST_PREFIX):  # a request gets its reply
                 raise Fault(

@@ -11,9 +11,11 @@ called `variants` here.
 
 from __future__ import annotations
 
+import ast
 import enum
 import functools
 import gc
+import itertools
 import json
 import operator
 import os
@@ -22,7 +24,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from contextvars import ContextVar
 from types import CodeType, FunctionType, MethodType, ModuleType
-from typing import Any
+from typing import Any, cast
 
 from littlehorse._text.class_names import class_name
 from littlehorse._values.classes import is_row_class
@@ -32,10 +34,12 @@ from littlehorse._values.registry.hooks import orm
 from littlehorse.durable.activation.entries import ATOMS, Entries
 from littlehorse.durable.activation.plan import VersionPlan
 from littlehorse.durable.activation.worker_supplied import is_settings_class
-from littlehorse.durable.format.functions import StoredSite
+from littlehorse.durable.format.functions import FUNCTION_LINE, StoredSite
+from littlehorse.durable.format.handlers import Blocks, blocks_of
 from littlehorse.durable.format.record_uses import reads_attributes
 from littlehorse.durable.format.rows import Settings
-from littlehorse.durable.format.units import unit_entry
+from littlehorse.durable.format.trees import tree_of
+from littlehorse.durable.format.units import DefinitionUnit, unit_entry, unit_index
 from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.tracking import Tracked
 from littlehorse.durable.state.inner_variables import INNER, inner_variables
@@ -240,6 +244,11 @@ class Program(Entries):
         function = self.function(frame.step.__code__)
         return None if function is None else function.get("sites", {}).get(str(frame.pc))
 
+    def sites(self, frame: Frame) -> list[StoredSite]:
+        """Returns what the bundle says about each `await` of a frame's function."""
+        function = self.function(frame.step.__code__)
+        return [] if function is None else list(function.get("sites", {}).values())
+
     def is_in_own_code(self, frame: Frame) -> bool:
         """Returns whether a frame waits at an `await` of the user's code, rather than at one of `library/`."""
         site = self.site(frame)
@@ -250,10 +259,31 @@ class Program(Entries):
         number = self.code_number(code)
         return None if number is None else self.bundle.lines["sites"][number].get(str(pc))
 
-    def awaits_in_line(self, code: CodeType, line: int | None) -> int:
-        """Returns the number of the places in a line at which a function can wait."""
+    def definition(self, code: CodeType) -> ast.FunctionDef | ast.Lambda:
+        """Returns a frozen function as it is stored."""
         number = self.code_number(code)
-        return 0 if number is None else sum(each == line for each in self.bundle.lines["sites"][number].values())
+        assert number is not None, "the function is frozen"
+        if number not in self._definitions:
+            unit = cast(DefinitionUnit, self.facts["units"][unit_index(self.facts["functions"][number]["unit"])])
+            for node in ast.walk(tree_of(unit["tree"], itertools.repeat(1))):
+                if isinstance(node, ast.FunctionDef | ast.Lambda) and node.lineno == FUNCTION_LINE + number:
+                    self._definitions[number] = node
+        return self._definitions[number]
+
+    def blocks(self, frame: Frame) -> Blocks:
+        """Returns the statements of a frame's function as they are stored, by the numbers of their blocks."""
+        step = self.definition(frame.step.__code__)
+        if step not in self._blocks:
+            self._blocks[step] = blocks_of(cast(ast.FunctionDef, step).body)
+        return self._blocks[step]
+
+    @functools.cached_property
+    def _definitions(self) -> dict[int, ast.FunctionDef | ast.Lambda]:
+        return {}
+
+    @functools.cached_property
+    def _blocks(self) -> dict[ast.AST, Blocks]:
+        return {}
 
     def stand_in_class(self, name: str, bases: tuple[type, ...], replaced: list[str]) -> type:
         """Returns the class for the exception of a task: the real class if the version has it, or else a stand-in.

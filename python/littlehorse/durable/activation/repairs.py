@@ -49,17 +49,26 @@ from littlehorse._connection.admin.workflow_activation_pb2 import (
     OperationOutcome,
 )
 from littlehorse.durable.activation.failed_handlers import may_hold
-from littlehorse.durable.activation.failures import related
+from littlehorse.durable.activation.failures import SkipFault, related
 from littlehorse.durable.activation.run_state import RunState
-from littlehorse.durable.activation.skipped_results import ignores_result, is_result_awaited
+from littlehorse.durable.activation.skipped_results import (
+    assigned_variables,
+    can_leave_out,
+    ignores_result,
+    is_ignored_by,
+    is_result_awaited,
+    may_use_results,
+    receiving_frames,
+    unbound_name,
+)
 from littlehorse.durable.activation.steps import MAIN_BRANCH, frames_of
 from littlehorse.durable.format.functions import StoredSite
 from littlehorse.durable.machine.catchers import could_handle_cancellation
 from littlehorse.durable.machine.failures import SOURCE, UNREADABLE, is_rescuable, own_failure
 from littlehorse.durable.machine.frames import Frame
-from littlehorse.durable.machine.futures import Future, Task
+from littlehorse.durable.machine.futures import Future, Task, missing_result
 from littlehorse.durable.machine.loop import Handle
-from littlehorse.durable.machine.operations import CHILD, DEADLINE, HANDLE, RECEIVE, SLEEP, TASK, Call, Operation
+from littlehorse.durable.machine.operations import CHILD, DEADLINE, HANDLE, RECEIVE, SLEEP, START, TASK, Call, Operation
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import mark_changed, touch
 
@@ -80,7 +89,7 @@ _ASYNCIO_MANAGERS = frozenset(("_Acquirable", "TaskGroup", "Timeout", "shielded"
 _log = logging.getLogger("littlehorse.workflow")
 
 
-def _dependants(future: Future) -> list[Any]:
+def dependants(future: Future) -> list[Any]:
     """Returns the tasks, gatherings and groups that a future notifies when it ends."""
     found = []
     for callback in future.callbacks:
@@ -106,7 +115,7 @@ def _ways_up(operation: Operation) -> Iterator[_ErrorPath]:
     for future in passed:
         raising: list[Future] = []
         watchers: list[object] = []
-        for dependant in _dependants(future):
+        for dependant in dependants(future):
             # Each version has its own frozen classes, so a `gather` is recognised by its `returns_exceptions`.
             if isinstance(dependant, Task) or getattr(dependant, "returns_exceptions", None) is False:
                 raising.append(dependant)
@@ -144,7 +153,7 @@ def _renew(timer: Operation, passed: float = 0) -> None:
     touch(timer).detail = scope.now - passed + due - began, scope.now - passed
 
 
-def _exit_methods(frame: Frame) -> list[MethodType]:
+def exit_methods(frame: Frame) -> list[MethodType]:
     """Returns the `__exit__` and `__aexit__` methods that the `with` statements of a frame hold."""
     # Lowering keeps these methods in temporary variables, whose names begin with `_t`.
     hidden = (cell for name, cell in frame.cells().items() if name.startswith("_t"))
@@ -157,13 +166,13 @@ def _may_handle(frame: Frame) -> bool:
 
     Each `with` statement has two entries in `Frame.blocks`.
     """
-    locks = sum(method.__qualname__ == "_Acquirable.__aexit__" for method in _exit_methods(frame))
+    locks = sum(method.__qualname__ == "_Acquirable.__aexit__" for method in exit_methods(frame))
     return len(frame.blocks) > 2 * locks
 
 
 def _has_cleanup(frame: Frame) -> bool:
     """Returns whether a frame is in a handler, or in a `try` or `with` whose code would see a cancellation."""
-    of_asyncio = sum(method.__qualname__.partition(".")[0] in _ASYNCIO_MANAGERS for method in _exit_methods(frame))
+    of_asyncio = sum(method.__qualname__.partition(".")[0] in _ASYNCIO_MANAGERS for method in exit_methods(frame))
     return sum(kind != "except" for kind, _ in frame.blocks) > of_asyncio or any(
         kind == "except" and could_handle_cancellation(frame, handler) for kind, handler in frame.blocks
     )
@@ -171,6 +180,17 @@ def _has_cleanup(frame: Frame) -> bool:
 
 def _is_of_timeout(error: BaseException) -> bool:
     return type(error) is TimeoutError and isinstance(error.__cause__, CancelledError)
+
+
+def _has_result(operation: Operation) -> bool:
+    """Returns whether None cannot stand for the result of an operation. `ask` refuses None itself, and asks again."""
+    if operation.kind in (START, RECEIVE) and scope.host.forbids_losses:
+        return True
+    return getattr(operation.target, "result", None) not in (None, NoneType)
+
+
+def _step_name(operation: Operation) -> str:
+    return str(getattr(operation.target, "__name__", operation.target or operation.kind))
 
 
 def _request(operation: Operation, place: int | None = None) -> None:
@@ -370,34 +390,39 @@ class Repairs:
             return
         if pc is not None:
             if is_skipped:
-                self._unbind_targets(frames[-1])
+                self._unbind_targets(frames[-1], operation)
             touch(frames[-1]).pc = pc
             frames[-1].inner = None
         elif not is_skipped:
             raise Fault("The correction cannot reach the arguments of the step: start a rerun from an earlier one")
-        elif getattr(operation.target, "result", None) not in (None, NoneType):
+        elif _has_result(operation):
             self._skip_without_result(operation, is_in_own_code=bool(frames))
             return
         operation.set_result(None)
 
     def _skip_without_result(self, operation: Operation, is_in_own_code: bool) -> None:
         """Ends a skipped operation whose statement cannot be left out. Raises Fault if its result would be used."""
-        name, task = operation.target.__name__, self._loop.tasks[operation.branch]
-        frames = frames_of(task)
+        name, task = _step_name(operation), self._loop.tasks[operation.branch]
+        frames = receiving_frames(self._program, task) if scope.host.forbids_losses else frames_of(task)
+        is_returned = len(frames) < len(frames_of(task))
         if not (is_in_own_code or scope.host.forbids_losses):
             _log.warning("%s was skipped in the run %s, so its result is None", name, self._request.run_id)
             operation.set_result(None)
-        elif not frames and not is_result_awaited(self._program, task):
+        elif is_returned and not frames and not may_use_results(self._program, task):
+            operation.set_result(missing_result(name, operation.number))
+        elif not frames_of(task) and not is_result_awaited(self._program, task):
             task.end_skipped(name, operation.number)
-        elif frames and not is_in_own_code and "_pool_" in frames[0].cells() and self._is_each_ignored(task):
+        elif (is_returned and is_ignored_by(self._program, frames)) or self._is_each_ignored(task, frames):
             operation.set_result(None)
         else:
             self._without_result = [operation.number]
-            raise Fault(f"{name} was skipped, so it has no result. A rescue retries it")
+            raise SkipFault(name)
 
-    def _is_each_ignored(self, worker: Task) -> bool:
-        """Returns whether the code ignores the results of the `each` to which a task belongs."""
-        return all(isinstance(caller, Task) and ignores_result(self._program, caller) for caller in _dependants(worker))
+    def _is_each_ignored(self, worker: Task, frames: list[Frame]) -> bool:
+        """Returns whether the frames of a task only collect a result for an `each`, whose results the code ignores."""
+        if not frames or "_pool_" not in frames[0].cells() or any(map(self._program.is_in_own_code, frames)):
+            return False
+        return all(isinstance(caller, Task) and ignores_result(self._program, caller) for caller in dependants(worker))
 
     def _block_to_continue(self, operation: Operation, frame: Frame, is_skipped: bool) -> int | None:
         """Returns the block behind the statement at which a frame waits, or the block that evaluates it again.
@@ -407,6 +432,8 @@ class Repairs:
         frames = self._frames(operation)
         if any(inner.blocks for inner in frames[frames.index(frame) + 1 :]):
             return None  # `wait_for` must end its timeout
+        if is_skipped and scope.host.forbids_losses and not can_leave_out(self._program, frame):
+            return None
         site = self._site(frame)
         return site["after"] if is_skipped else site["again"]
 
@@ -415,16 +442,30 @@ class Repairs:
         assert site is not None, "the frame waits in the user's code"
         return site
 
-    def _unbind_targets(self, frame: Frame) -> None:
+    def _unbind_targets(self, frame: Frame, skipped: Operation) -> None:
         """Unbinds the variables that a skipped statement would have assigned, unless they were corrected.
 
         Otherwise later steps would take an earlier value, such as that of the previous round of a loop, for its result.
         """
         cells = frame.cells()
+        of_workflow = self._loop.frame.cells() if self._loop.frame else {}
         names = self._program.facts["variables"]
         corrected = {names.get(variable.name) for variable in self._request.variables if variable.is_corrected}
-        for name in (cells.keys() & self._site(frame)["replaced"]) - corrected:
+        forbids_losses = scope.host.forbids_losses
+        targets = assigned_variables(self._program, frame) if forbids_losses else self._site(frame)["replaced"]
+        for name in (cells.keys() & targets) - corrected:
             del mark_changed(cells[name]).cell_contents
+            if not forbids_losses:
+                continue
+            can_correct = name in names.values() and cells[name] is of_workflow.get(name)
+            self._notes.setdefault("skipped", {})[name] = {"step": _step_name(skipped), "can_correct": can_correct}
+            if skipped.kind == TASK:
+                scope.unbound[name] = skipped.number
+
+    def _skipped_behind(self, causes: Sequence[BaseException]) -> list[int]:
+        """Returns the skipped operations whose variables the code has tried to read (03/E-7505)."""
+        names = {unbound_name(cause) for cause in causes if isinstance(cause, NameError)}
+        return sorted({number for name, number in scope.unbound.items() if name in names})
 
     def restart_timeouts(self) -> None:
         """After a rescue, restarts the expired timers that limit the retried work or race with it.
@@ -476,8 +517,8 @@ class Repairs:
         causes = list(related(error, set()))
         # `failure.operations` is what a rescue retries. It already has the failed operations behind the error.
         # Without any, the cause may be an outcome that could not be read, or a timeout.
-        if self._without_result:
-            failure.operations.extend(self._without_result)
+        if skipped := self._without_result or self._skipped_behind(causes):
+            failure.operations.extend(skipped)
         elif failure.operations:
             given_up_until = self._notes.get("cleanup_after", 0) if failure.is_of_cleanup else 0
             failure.further_operations.extend(it for it in self._further(failure.operations) if it > given_up_until)

@@ -30,6 +30,7 @@ from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.plan import CallPlan, VersionPlan
 from littlehorse.durable.activation.read_only_requests import HandlerSnapshot
 from littlehorse.durable.activation.signed_values import forms
+from littlehorse.durable.activation.signed_values.matters import matter_of
 from littlehorse.durable.activation.signed_values.shown_values import unwatched_values
 from littlehorse.durable.activation.signed_values.watcher import Watcher
 from littlehorse.durable.declared_keys import declared_key
@@ -260,6 +261,9 @@ def _ask(call: Call, context: RequestContext) -> Request:
         prefill.signing.CopyFrom(signing_rules(*rules))
         if form is not None and context.watcher is not None:
             forms.open_form(context.watcher, form, name, str(group or user), prefill)
+            public_notes = "" if notes is None or context.masks.hides_argument(name, "notes", notes) else str(notes)
+            assignees = list(filter(None, (user, group)))
+            prefill.matter.update(matter_of(context.watcher, form, prefill.shows, public_notes, assignees))
         elif name in context.plan.shows:
             prefill.shows.extend(unwatched_values(name, context.plan))
         # A server that would ignore the rules or the values lacks this function, and fails the step (06/E-4706).

@@ -47,10 +47,15 @@ def require_present(state: RunState) -> None:
     state.heap.has_absent = False
 
 
-def readable(state: RunState, without: object = None) -> Iterator[tuple[Any, Holder]]:
-    """Yields the objects that the workflow may read again, except those to which only `without` leads."""
+def readable(
+    state: RunState, without: object = None, roots: Collection[Any] | None = None
+) -> Iterator[tuple[Any, Holder]]:
+    """Yields the objects that the workflow may read again, except those to which only `without` leads.
+
+    With `roots`, it yields only these objects and those to which they lead.
+    """
     seen = {id(state.loop), id(without)}
-    pending = [(state.loop, Holder())]
+    pending = [(root, Holder()) for root in ([state.loop] if roots is None else roots)]
     while pending:
         value, holder = pending.pop()
         yield value, holder

@@ -31,7 +31,7 @@ from __future__ import annotations
 import ast
 import contextvars
 import inspect
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from decimal import Decimal
 
@@ -63,7 +63,6 @@ from littlehorse.durable.compiler.masking.masked_sources import (
     find_masked_sources,
     handled_nodes,
     mark_returns,
-    readable_events,
 )
 from littlehorse.durable.compiler.shortcuts.annotations import executes_code
 from littlehorse.durable.compiler.shortcuts.expansion import Expansion, expand
@@ -207,8 +206,9 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
         untyped_events=interfaces.untyped,
         is_standalone=expansion is not None,
         forgotten_awaits=mistakes,
-        warnings=(*closings, *_mask_warnings(workflow, analysis, graph, masks), *dict.fromkeys(forecast.warnings())),
+        warnings=(*closings, *_mask_warnings(workflow, analysis), *dict.fromkeys(forecast.warnings())),
         shown_masks=tuple(forecast.errors()),
+        readable_arguments=frozenset(forecast.readable_arguments()),
         has_exact_masks=analysis.derivation.is_exact,
         choices=choices,
     )
@@ -298,16 +298,12 @@ def _masks_paths(workflow: FrozenWorkflow) -> bool:
     return any("." in name for definition in definitions for name in definition.options.masked)
 
 
-def _mask_warnings(
-    workflow: FrozenWorkflow, analysis: _Analysis, graph: Graph, masks: MaskedSources
-) -> tuple[str, ...]:
-    warnings = list(dict.fromkeys(readable_events(graph, masks)))
+def _mask_warnings(workflow: FrozenWorkflow, analysis: _Analysis) -> Iterator[str]:
     if not analysis.derivation.is_exact and declares_masks(workflow, analysis.call_sites):
-        warnings.append(
+        yield (
             "its helpers call each other in too many ways to follow each masked value, so further values may be "
             "masked, including its result. Move the steps that need secrets into a child workflow"
         )
-    return tuple(warnings)
 
 
 def _require_signatures(workflow: FrozenWorkflow, call_sites: CallSites) -> None:
@@ -342,6 +338,10 @@ def _add_signing_facts(code: Code, workflow: FrozenWorkflow, analysis: _Analysis
     before_forms = call_sites_before_forms(analysis.flow)
     code["machine"], code["titles"] = runtime.VERSION, _titles(workflow.definition)
     code["before_forms"] = [step.name for step in graph.steps if step.call_site in before_forms]
+    headers = analysis.signing.loop_headers
+    sites = {step.name: step.call_site for step in graph.steps if step.call_site not in before_forms}
+    if found := {name: headers[it.call] for name, it in sites.items() if it is not None and it.call in headers}:
+        code["loop_headers"] = found
     if analysis.signing.reads_values:
         code["reads_signed_values"] = True
 
@@ -369,6 +369,7 @@ def _lower(workflow: FrozenWorkflow, analysis: _Analysis, expansion: Expansion |
         )
         return lower_functions(tree, options)
 
+    analysis.signing.read_loop_headers(workflow.tree, _titles(workflow.definition))
     analysis.signing.mark_rounds(_titles(workflow.definition))
     lowered: LoweredFunctions = {}
     for unit, tree in workflow.freezer.own_trees().items():

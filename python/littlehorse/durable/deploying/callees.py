@@ -40,7 +40,7 @@ from littlehorse.exceptions import TaskSchemaMismatchException
 from littlehorse.model import GetLatestWfSpecRequest, TaskDef, TaskDefId, WfSpec
 from littlehorse.worker.compatibility.expected_schemas import result_differences
 from littlehorse.worker.task import check_declaration
-from littlehorse.worker.task_arguments import misplaced_parameters
+from littlehorse.worker.task_arguments import misplaced_parameters, missing_masks
 from littlehorse.worker.task_definition import input_name
 
 if TYPE_CHECKING:
@@ -89,21 +89,7 @@ def task_def_conflict(task: AnyTask, task_def: TaskDef | None) -> str | None:
         check_declaration(task.implementation, task_def)
     except TaskSchemaMismatchException as error:
         return f"The external task {task.name} differs from its TaskDef. {error}"
-    is_result_shown = RESULT in task.options.masked and not task_def.return_type.return_type.masked
-    return missing_masks(task, task_def) if is_result_shown else None
-
-
-def missing_masks(task: AnyTask, task_def: TaskDef) -> str | None:
-    """Describes the masks of a declaration that its TaskDef lacks."""
-    types = dict(zip(task.signature.parameters, (input.type_def for input in task_def.input_vars), strict=False))
-    types[RESULT] = task_def.return_type.return_type
-    readable = sorted(name for name in task.options.masked & types.keys() if not types[name].masked)
-    if not readable:
-        return None
-    return (
-        f"The external task {task.name} cannot mask {', '.join(readable)}, because its TaskDef does not: "
-        "add the mask in the program that executes it"
-    )
+    return missing_masks(task.name, task.signature.parameters, task.options.masked & {RESULT}, task_def)
 
 
 def _input_names(definition: AnyDefinition) -> list[str]:
@@ -130,6 +116,7 @@ class Callees:
         self._tasks = [task for task in compiled.tasks if is_foreign(task, caller) and task not in skipped]
         self._children = [child for child in compiled.children if is_foreign(child, caller) and child not in skipped]
         self._expected = schemas_of(compiled.request) if self._tasks or self._children else {}
+        self._readable_arguments = compiled.readable_arguments
         self._deployed_tasks: dict[str, Schemas] = {}
         self._binding = Binding()
 
@@ -164,6 +151,9 @@ class Callees:
             self._binding.conflicts.append(conflict)
             return
         assert task_def is not None, "a missing TaskDef is a conflict"
+        readable = {parameter for name, parameter in self._readable_arguments if name == task.name}
+        if task.is_external and (text := missing_masks(task.name, task.signature.parameters, readable, task_def)):
+            self._binding.conflicts.append(f"{text}, or mask the argument in the workflow {self._caller.name}")
         stored = find(self._call, RPC.GetTaskDefSchema, id, PERMISSION_DENIED)
         if not (stored and stored.json):  # the task is in another language, or was never deployed
             self._check_without_schemas(task, task_def)
@@ -175,9 +165,9 @@ class Callees:
         texts = list(_texts(of_inputs, of_result, harmless=(Kind.RENAMED, Kind.UNTYPED)))
         texts += boundaries.lost_defaults(expected, deployed)
         # A program without an application may have had an inexact declaration all along, and must keep working. It gets
-        # only notes, unless a value could be misread.
+        # only notes, unless a value could be lost or misread.
         is_loose = task.is_external and not self._caller.application
-        if texts and is_loose and not (boundaries.may_be_misread(of_inputs) or boundaries.may_be_misread(of_result)):
+        if texts and is_loose and not _may_be_lost(of_inputs, of_result):
             where = f"Workflow {self._caller.name} declares the task {task.name} differently"
             self._binding.notes += [f"{where}: {text}" for text in texts]
             return
@@ -292,6 +282,13 @@ def _texts(of_inputs: list[Difference], of_result: list[Difference], harmless: t
     for difference in of_result:
         if difference.kind not in (Kind.DROPPED, *harmless):
             yield difference.sentence("result", "the deployed code", "your code")
+
+
+def _may_be_lost(of_inputs: list[Difference], of_result: list[Difference]) -> bool:
+    """Returns whether a call without a binding could lose or misread a value, and report no error."""
+    is_dropped = any(difference.kind is Kind.DROPPED for difference in of_inputs)
+    is_renamed = any(difference.kind is Kind.RENAMED for difference in (*of_inputs, *of_result))
+    return is_dropped or is_renamed or boundaries.may_be_misread(of_inputs) or boundaries.may_be_misread(of_result)
 
 
 def _swapped_parameters(task: AnyTask, task_def: TaskDef) -> Iterator[str]:

@@ -240,8 +240,8 @@ class Deployment:
     def check(self, config: LHConfig, served: Collection[str] = (), *, is_required: bool = False) -> Findings:
         """Returns what this deployment would do to open runs and to other programs. It writes nothing.
 
-        `served` names further tasks that the program's workers execute. If a request fails, the findings usually get a
-        note that the runs were not checked. The grpc.RpcError is raised instead if the check `is_required`, if the
+        `served` names further tasks that the program's workers execute. If a request fails, the findings usually say
+        that the runs are `unchecked`. The grpc.RpcError is raised instead if the check `is_required`, if the
         deployment `prunes`, if the server cannot be reached, or if it refuses the request of an application.
         """
         from littlehorse.durable.deploying.check.comparison import DeploymentCheck
@@ -262,8 +262,21 @@ class Deployment:
             is_refused = bool(self.applications) and error.code() is not grpc.StatusCode.UNAVAILABLE
             if is_required or self.prunes or is_refused or is_connection_failure(error.details() or ""):
                 raise
-            findings.notes.append(f"The open runs were not checked: {error.details()}")
+            findings.unchecked = f"{error.details()}" if self._may_replace_code(config) else ""
         return findings
+
+    def _may_replace_code(self, config: LHConfig) -> bool:
+        """Returns False only if the server is known to have each function as it is here, or not at all."""
+        stored = StoredDefinitions(calls_on(config.channel(), CALL_SECONDS))
+        tasks = {name: task for name, task in self.tasks.items() if not task.is_external}
+        stored.read_ahead(RPC.GetLatestWfSpec, self._workflows)
+        stored.read_ahead(RPC.GetTaskDef, tasks)
+        stored.read_ahead(RPC.GetTaskDefSchema, tasks)
+        release = self.release
+        return not (
+            all(stored.is_missing(RPC.GetTaskDef, it) or is_unchanged(tasks[it], release, stored) for it in tasks)
+            and all(workflow.is_new_or_stored(stored) for workflow in self._workflows.values())
+        )
 
     def approve(
         self,
@@ -276,20 +289,26 @@ class Deployment:
     ) -> Findings:
         """Gives the verdict of `check`, which every entrance needs before it calls `register` (03/E-7650).
 
-        Raises DeploymentError for a conflict, and for an edit that would break open runs unless it `is_forced`. The
-        error has `override` as the way to force it. The deployment of `lh dev` only logs both.
+        Raises DeploymentError for a conflict, and unless it `is_forced`, for an edit that would break open runs or
+        cannot be checked. The error has `override` as the way to force it. `lh dev` only logs these.
         """
         findings = self.check(config, served)
         if findings.conflicts and not is_dev:
             raise DeploymentError("\n".join(findings.conflicts))
         if findings.breaking_changes and not (is_forced or is_dev):
             raise DeploymentError(findings.refusal(override))
+        if findings.unchecked:
+            text = f"The open runs could not be checked: {findings.unchecked.removesuffix('.')}"
+            if not (is_forced or is_dev):
+                advice = "Try again with the right to read them, or when all shards answer"
+                raise DeploymentError(f"{text}. Nothing was registered. {advice}. You can also {override}.")
+            _log.warning("%s", text)
         if is_dev and (findings.conflicts or findings.breaking_changes):
             _log.warning(
                 "`lh deploy` would refuse this edit. `lh dev` deploys it, although it may break your open runs"
             )
-        for text in (*findings.conflicts, *findings.breaking_changes):
-            _log.warning("%s", text)
+        for finding in (*findings.conflicts, *findings.breaking_changes):
+            _log.warning("%s", finding)
         return findings
 
     def _descendants(self, workflow: Registration) -> list[Registration]:

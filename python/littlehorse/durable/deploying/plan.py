@@ -24,7 +24,7 @@ from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.limit_numbers import subjects_of
 from littlehorse.config import LHConfig
 from littlehorse.durable.deploying import CALL_SECONDS
-from littlehorse.durable.deploying.callees import Binding, Callees, missing_masks, task_def_conflict
+from littlehorse.durable.deploying.callees import Binding, Callees, task_def_conflict
 from littlehorse.durable.deploying.check.deadlocks import WaitGraph
 from littlehorse.durable.deploying.check.findings import BreakingChange, Findings
 from littlehorse.durable.deploying.declarers import kind_of
@@ -186,9 +186,6 @@ class Plan:
         """Checks the names, the calls and the rights, and then makes the first write of the deployment."""
         if conflicts := self._conflicts():
             raise DeploymentError("\n".join(conflicts))
-        for name, task_def in self._external_task_defs.items():
-            if task_def and (text := missing_masks(self._deployment.tasks[name], task_def)):
-                _log.warning("%s. Until then, an argument is only hidden if the workflow masks it", text)
         if self._deployment.is_local:
             self._claims.take_over()
         self.changes += [_adoption(owned, "has adopted") for owned in self._claims.store()]

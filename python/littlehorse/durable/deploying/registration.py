@@ -199,6 +199,15 @@ class Registration(Workflow):
                 f"{shown_path(place.file)}:{place.line} by itself. Its new runs wait until `lh work` serves it"
             )
 
+    def is_new_or_stored(self, stored: StoredDefinitions) -> bool:
+        """Returns whether the server is known to have no version of this workflow, or this code as the latest."""
+        latest, code = stored.known(RPC.GetLatestWfSpec, self.name), self.compiled.code
+        if latest is None:
+            return stored.is_missing(RPC.GetLatestWfSpec, self.name)
+        if code is None:
+            return schemas_of(latest) == schemas_of(self.compiled.request)
+        return has_code(latest, code.bundle)
+
     def _check_masks(self, is_deployed: bool) -> None:
         """Raises CompileError for a masked value that readers would see.
 

@@ -182,7 +182,7 @@ def _inputs(schedule: Schedule, definition: AnyDefinition, wf_spec: WfSpec) -> d
     keywords = {names.get(keyword, keyword): value for keyword, value in schedule.inputs.items()}
     for name, value in keywords_as_inputs(keywords, wf_spec).items():
         try:
-            inputs[name] = with_escaped_json(send_content(value, declared=types.get(name, TypeDefinition())))
+            inputs[name] = with_escaped_json(send_content(value, types.get(name, TypeDefinition()), is_entrance=True))
         except (SerdeException, ValueError, TypeError) as error:
             raise DeploymentError(f"The schedule {schedule.key} cannot pass {name}: {error}") from error
     return inputs

@@ -79,6 +79,8 @@ class Code(Interface):
     """Present if the code may lead to a signed form: the paths of what one without `shows=` shows (06/E-5705)."""
     before_forms: NotRequired[list[str]]
     """With `titles`: the nodes from which a run may still come to a signed form (06/E-8114)."""
+    loop_headers: NotRequired[dict[str, list[str]]]
+    """For nodes after the last signed form: the shown paths that the headers of their loops read (06/E-8118)."""
     reads_signed_values: NotRequired[bool]
     """Present if that code may read the `values` of a `Signed` (06/E-8101)."""
     unchecked_events: NotRequired[list[str]]

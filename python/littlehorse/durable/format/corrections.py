@@ -8,6 +8,7 @@ that are already stored. These are the fixes:
 * `async for` ends normally if `__anext__` raises StopAsyncIteration before it returns an awaitable.
 * `is` fails for a member of an enum that the version does not know, as its other operations do.
 * Each exception handler can tell the machine which classes it catches.
+* Neither `except` nor `with` can catch the error for reading the variable of a skipped step.
 
 The fixed code uses `machine/corrections.py`, which it sees as `_fix_`. These corrections are unrelated to an operator's
 corrections of variables.
@@ -206,6 +207,18 @@ class _Corrector(ast.NodeTransformer):
                 return node
         return self.generic_visit(node)
 
+    def visit_ExceptHandler(self, node: ast.ExceptHandler) -> ast.AST:
+        self.generic_visit(node)
+        if not self._is_library:
+            node.body.insert(0, _parsed(f"{CORRECTIONS}.check_caught()", node))
+        return node
+
+    def visit_With(self, node: ast.With) -> ast.AST:
+        self.generic_visit(node)
+        if not self._is_library:
+            node.items.append(ast.withitem(_parsed(f"{CORRECTIONS}.CHECKED_BODY", node).value))
+        return node
+
     def visit_Compare(self, node: ast.Compare) -> ast.AST:
         self.generic_visit(node)
         match node:
@@ -244,6 +257,13 @@ def _call(function: str, argument: ast.expr) -> ast.Call:
     module = ast.copy_location(ast.Name(CORRECTIONS, ast.Load()), argument)
     callee = ast.copy_location(ast.Attribute(module, function, ast.Load()), argument)
     return ast.copy_location(ast.Call(callee, [argument], []), argument)
+
+
+def _parsed(expression: str, at: ast.AST) -> ast.Expr:
+    statement = ast.Expr(ast.parse(expression, mode="eval").body)
+    for node in ast.walk(statement):
+        ast.copy_location(node, at)
+    return statement
 
 
 def _add_answers(step: ast.FunctionDef) -> None:

@@ -39,7 +39,7 @@ class StoredSite(TypedDict):
     after: int | None
     """The block after the statement, if the statement only assigns or ignores the result. A skip continues there."""
     replaced: list[str]
-    """The variables that such a statement assigns without reading them."""
+    """The variables that such a statement assigns without reading them. A skip unbinds only these in earlier runs."""
 
 
 class StoredFunction(TypedDict):

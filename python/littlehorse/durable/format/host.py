@@ -21,7 +21,7 @@ RUNTIME: Final = {
     "tracking": ("touch", "view", "holder", "receiver", "inspected"),
     "asyncio": ("scope", "Loop", "Future", "Task", "Waiting", "Handle", "Yield", "pause", "cancel_for_deadline"),
     "operations": ("Definition", "Call", "Converted", "Operation", "Renewing", "placed"),
-    "signed values": ("Watch", "SigningCall", "Binding", "showing", "handing", "next_round"),
+    "signed values": ("Watch", "SigningCall", "Binding", "Deviation", "showing", "handing", "next_round"),
     "time and chance": ("time", "time_ns", "now", "utcnow", "today", "due_time", "generator"),
 }
 """The names in `_rt_` by their purpose. Bundles and rows refer to the same objects as `rt:NAME`."""
@@ -50,6 +50,13 @@ LIBRARY_NAMES: Final = {
     "reminder_delays": "the function that reads `remind_after`, for which a worker converts timedeltas",
     "signed_answer": "the function that makes the result of `ask_signed`, to which a worker adds the signed values",
     "_Acquirable": "the base class of locks, whose `with` statements catch no exception",
+    "started": "the variable of `each` with the number of the calls that have begun",
+    "listed": "the variable of `each` with its calls",
+    "_Waiters": "the class of which each lock and each queue has an instance",
+    "_getters": "the attribute of a queue whose `futures` wait for an item",
+    "_queue": "the attribute of a queue with its items",
+    "_unfinished": "the attribute of a queue with the number of the items that lack their `task_done`",
+    "children": "the attribute of a `gather` with its futures",
     "_task": "the attribute of a timeout with the task that it limits",
     "_parent": "the attribute of a TaskGroup with the task that has entered it",
     "gen": "the attribute of a context manager with its generator",
@@ -126,10 +133,14 @@ class FrozenHost(Protocol):
     run_id: str
     starter: str
 
-    def read_content(self, content: object, annotation: object, what: str) -> object:
+    def unstable_parts(self, form: type, prefill: object) -> object:
+        """Returns the finished records in a prefill that a second validation would change; None if there are none."""
+
+    def read_content(self, content: object, annotation: object, what: str, unstable: object = None) -> object:
         """Returns the JSON data of an event or a form as a value of a type. Raises SerdeException.
 
         `what` begins the message of the error: `The event NAME`, `The request NAME` or `The previous answer`.
+        `unstable` has the `unstable_parts` of the form's prefill.
         """
 
     def storable_annotation(self, annotation: object) -> object:

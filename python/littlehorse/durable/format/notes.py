@@ -20,6 +20,15 @@ class PartialMask(TypedDict):
     """The fields that the code reads, and that have never held a secret in this run."""
 
 
+class SkippedVariable(TypedDict):
+    """A variable that a skip has unbound (03/E-7505)."""
+
+    step: str
+    """The name of the skipped step."""
+    can_correct: bool
+    """Whether it belongs to the workflow function, so that a correction reaches it."""
+
+
 class Notes(TypedDict, total=False):
     """The notes of a run. An operation is identified by the `number` of its `rt:Operation`."""
 
@@ -37,6 +46,8 @@ class Notes(TypedDict, total=False):
     """The number of the operation from which the calls that have started are removed from the open duties."""
     awaits_handlers: bool
     """The workflow function has returned after a rescue, so its handlers may run to their end (03/E-7504)."""
+    awaits_pools: bool
+    """Likewise for the branches of pools that have work left (03/E-7508)."""
     entered: dict[str, str]
     """For each class of context managers that may hold something of a process: the process and the id of the run that
     have last waited inside one (03/E-6430)."""
@@ -98,6 +109,8 @@ class Notes(TypedDict, total=False):
     """The id of the run in which the `postponed` operations have failed. A rerun has another id."""
     paused: list[int]
     """The branches of failed handlers that wait for a rescue (03/E-3020)."""
+    skipped: dict[str, SkippedVariable]
+    """The variables that skips have unbound, by their names. They may have been assigned since."""
     has_failed_child: bool
     """The workflow has got the failure of a child run, and has not gone on yet (03/E-4405)."""
     renewed: list[int]

@@ -194,14 +194,16 @@ ATTRIBUTES: Final = {
     "KeyCursor": ("keys", "owner", "view"),
     "Enumerated": ("inner", "number"),
     "Zipped": ("inner", "is_strict"),
-    "Watch": ("arrivals", "bindings", "calls", "clock", "for_parent", "for_steps"),
+    "Watch": ("arrivals", "bindings", "calls", "clock", "earlier_rounds", "for_parent", "for_steps", "relatives"),
     "SigningCall": (
         "bindings", "call", "changed_names", "is_form", "operation", "outer", "party", "stale_signers", "watch_id",
     ),
     "Binding": (
-        "branch", "cause", "cell", "digests", "fields", "form_source", "is_inherited", "is_unreported", "is_used",
-        "keys", "latest", "name", "objects", "round_depth", "signed", "since", "sources",
+        "assigned", "branch", "cause", "cell", "copies", "deviations", "digests", "fields", "form_source",
+        "is_inherited", "is_past", "is_repeated", "is_unreported", "is_used", "keys", "latest", "name", "nodes",
+        "objects", "relatives", "round_depth", "signed", "signed_at", "since", "sources",
     ),
+    "Deviation": ("added", "cause", "is_certain", "is_item", "is_outdated", "name", "parts", "whole"),
     "Star": ("again", "new", "part", "rest", "whole"),
 }  # fmt: skip
 """The attributes with which the objects of the machine are stored, as `instance` rows of the class `rt:NAME`.

@@ -123,6 +123,12 @@ async def _remind(remind: Any, times: list[float]) -> None:
             return
 
 
+def _unstable_parts(form: Any, prefill: Any) -> tuple[Any, ...]:
+    """Returns the further argument of `read_content`, if a prefill needs it. A worker of 0.5.0 lacks both."""
+    parts = scope.host.unstable_parts(form, prefill) if hasattr(scope.host, "unstable_parts") else None
+    return () if parts is None else (parts,)
+
+
 async def ask(
     form: Any,
     /,
@@ -142,11 +148,12 @@ async def ask(
     delays = reminder_delays(remind, remind_after)
     reminding = Task(_remind(remind, [due_time(each) for each in delays])) if delays else None
     shown = notes
+    unstable = _unstable_parts(form, prefill)
     try:
         while True:  # asks again until the answer is valid, with the refused answer filled in
             prefill = await _call("ask", form, (user, group, shown, reassign_after, reassign_to, prefill), _place_)
             try:
-                return scope.host.read_content(prefill, form, "The previous answer")
+                return scope.host.read_content(prefill, form, "The previous answer", *unstable)
             except Exception as error:  # only the form's own code knows all of its rules, and it may raise anything
                 reason = error if isinstance(error, SerdeException) else f"The previous answer was refused: {error!r}"
                 shown = f"{notes}\n\n{reason}" if notes else str(reason)

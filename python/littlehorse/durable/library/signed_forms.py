@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from littlehorse.durable.library.primitives import _call, _remind, reminder_delays
+from littlehorse.durable.library.primitives import _call, _remind, _unstable_parts, reminder_delays
 from littlehorse.durable.machine.runtime import Task, due_time, scope
 from littlehorse.durable.values.signed import checked_rules, signed_answer
 from littlehorse.exceptions import SerdeException
@@ -32,6 +32,7 @@ async def ask_signed(
     delays = reminder_delays(remind, remind_after)
     reminding = Task(_remind(remind, [due_time(each) for each in delays])) if delays else None
     shown = notes
+    unstable = _unstable_parts(form, prefill)
     earlier_signers: tuple[str, ...] = ()
     try:
         while True:
@@ -41,7 +42,7 @@ async def ask_signed(
                 continue
             prefill, signer, actor, time_ms = result
             try:
-                answer = scope.host.read_content(prefill, form, "The previous answer")
+                answer = scope.host.read_content(prefill, form, "The previous answer", *unstable)
             except Exception as error:  # only the form's own code knows all of its rules, and it may raise anything
                 reason = error if isinstance(error, SerdeException) else f"The previous answer was refused: {error!r}"
                 shown = f"{notes}\n\n{reason}" if notes else str(reason)

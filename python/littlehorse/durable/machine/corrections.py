@@ -76,6 +76,29 @@ def discarded(result: object) -> None:
         record.uses.add((sys._getframe(1).f_code, ()))
 
 
+def check_caught(error: BaseException | None = None) -> None:
+    """Raises Fault if an `except` clause has caught a read of the variable of a skipped step (03/E-7505)."""
+    error = sys.exception() if error is None else error
+    if isinstance(error, NameError) and scope.task is not None:
+        scope.host.on_unbound(error)
+        if scope.fault is not None:
+            raise scope.fault
+
+
+class _CheckedBody:
+    """The innermost manager of a `with` statement, which does the same before another one can suppress the error."""
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, cls: object, error: BaseException | None, traceback: object) -> None:
+        if error is not None:
+            check_caught(error)
+
+
+CHECKED_BODY = _CheckedBody()
+
+
 def unawaited(result: Any, in_all_versions: bool = False) -> Any:
     """Checks a call that the code does not await, and returns its result.
 

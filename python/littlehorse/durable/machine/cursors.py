@@ -46,6 +46,9 @@ class Cursor(_Iterator):
         touch(self).index += 1
         return touch(self.items[self.index - 1])
 
+    def __length_hint__(self) -> int:
+        return max(0, len(self.items) - self.index)
+
 
 class KeyCursor(_Iterator):
     """Iterates over a set or a dict, using a list of the keys that it had at the start.
@@ -73,6 +76,9 @@ class KeyCursor(_Iterator):
         value = touch(owner[key] if isinstance(owner, OrderedDict) else dict.__getitem__(owner, key))
         return value if self.view == "values" else (key, value)
 
+    def __length_hint__(self) -> int:
+        return self.keys.__length_hint__()
+
     def _fail(self, change: str) -> NoReturn:
         """Raises what CPython raises."""
         if isinstance(self.owner, OrderedDict):
@@ -95,6 +101,9 @@ class Enumerated(_Iterator):
         touch(self).number += 1
         return self.number - 1, item
 
+    def __length_hint__(self) -> int:
+        return operator.length_hint(self.inner, 1)
+
 
 class Zipped(_Iterator):
     """`zip` in the head of a `for` statement."""
@@ -107,6 +116,9 @@ class Zipped(_Iterator):
 
     def __next__(self) -> object:
         return next(zip(*map(touch, self.inner), strict=self.is_strict))
+
+    def __length_hint__(self) -> int:
+        return min((operator.length_hint(inner, 1) for inner in self.inner), default=0)
 
 
 class Selections:

@@ -184,6 +184,8 @@ class Frame(Tracked):
         except BaseException as raised:
             if isinstance(raised, Exception):
                 current.raised[current.task] = raised
+                if isinstance(raised, NameError) and current.task is not None:
+                    current.host.on_unbound(raised.with_traceback(_without_machine(raised)))
                 # A `raise` in a handler excuses nothing: the handler may have made calls that undo something.
                 if not is_in_handler and current.task is not None:
                     current.host.on_interrupted(self, is_own_error=True)

@@ -18,7 +18,7 @@ Except in `Task.event` and the stored names, a *handler* is an `except` or `fina
 from __future__ import annotations
 
 import contextvars
-from asyncio import CancelledError, InvalidStateError
+from asyncio import FIRST_COMPLETED, CancelledError, InvalidStateError
 from collections import abc
 from types import CoroutineType, GenericAlias
 from typing import Any
@@ -28,12 +28,12 @@ from littlehorse.durable.machine.given_up import GIVEN_UP, give_up_pending, has_
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.shields import postpone_cancellation
 from littlehorse.durable.machine.starts import note_start
-from littlehorse.durable.machine.tracking import Tracked, touch
+from littlehorse.durable.machine.tracking import Tracked, mark_changed, touch
 
 PENDING, CANCELLED, FINISHED = "pending", "cancelled", "finished"
 
 SKIPPED = "skipped"
-"""The state of a task whose only step a rescue has skipped. Its `value` has the name and the number of that step."""
+"""The state of a task whose result is that of a skipped step. Its `value` has the name and the number of that step."""
 
 _OWN_COROUTINES = (Coroutine, Resumable)
 """The classes of coroutines that have `resume`, which returns a result without the cost of a StopIteration."""
@@ -93,7 +93,8 @@ class Future(Tracked):
         """Returns its exception, if it has one."""
         if self.state == PENDING:
             raise InvalidStateError("Exception is not set.")
-        if self.error is not None:
+        # A failure that came before its `cancel` stays unread if a `gather` only discards it (03/E-7507).
+        if self.error is not None and not (scope.loop.neglected.get(self) and scope.host.is_discarding()):
             scope.loop.set_neglected(self, False)
         return throw(self.cancelled_error()) if self.state == CANCELLED else touch(self.error)
 
@@ -137,6 +138,10 @@ class Future(Tracked):
         """Cancels it. Returns False if it is done."""
         if was_pending := self.state == PENDING:
             self.settle(CANCELLED, msg, None)
+        elif scope.host.forbids_losses:  # its exception stays unread, unless it has lost a race (03/E-7501)
+            scope.cancelled_too_late.append(self)
+            if self in scope.loop.neglected:
+                mark_changed(scope.loop.neglected)[self] = True
         else:  # as in CPython, the code has then given up its exception too
             scope.loop.set_neglected(self, False)
         return was_pending
@@ -150,8 +155,21 @@ class Future(Tracked):
 
     def remove_done_callback(self, fn: Any) -> int:
         """Removes a function from the callbacks, and returns how often it was there."""
+        # `asyncio.wait` calls this for each of its futures when it ends. Each version has its own frozen class for it.
+        if getattr(race := getattr(fn, "__self__", None), "return_when", None) == FIRST_COMPLETED:
+            scope.races.setdefault(race, []).append(self)
         before, touch(self).callbacks = self.callbacks, tuple(each for each in self.callbacks if each != fn)
         return len(before) - len(self.callbacks)
+
+
+def missing_result(name: str, operation: int) -> Future:
+    """Returns what stands for the result of a skipped step while `return` statements pass it up to its task.
+
+    The task then ends as SKIPPED. No other plain future has that state, and a run can store it during a cleanup.
+    """
+    missing = Future()
+    missing.settle(SKIPPED, (name, operation), None)
+    return missing
 
 
 class Waiting(Resumable):
@@ -346,6 +364,8 @@ class Task(Future):
     def _on_return(self, result: Any) -> None:
         if self.must_cancel or (self.deferral is not None and not self._pass_deferral_on()):
             self._end(CANCELLED, self.value, None)
+        elif type(result) is Future and result.state == SKIPPED:  # see `missing_result`
+            self._end(SKIPPED, result.value, None)
         else:
             self._end(FINISHED, result, None)
 

@@ -15,7 +15,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
-from typing import Any
+from typing import Any, Protocol
 
 from littlehorse._text.keys import Key, optional_key_text
 from littlehorse.durable.machine import clock
@@ -49,6 +49,16 @@ Otherwise a loop that polls with `sleep(0)` would never let the activation end."
 _YIELD_SECONDS = 0.05
 
 _log = logging.getLogger("asyncio")
+
+
+class EndGuard(Protocol):
+    """What keeps the end of the workflow function from losing work (03/E-7508)."""
+
+    def select(self, branches: list[Task]) -> list[Task]:
+        """Returns those of some branches that may be cancelled now."""
+
+    def on_cancelled(self) -> None:
+        """Learns that the selected branches have reacted to their cancellation. Raises Fault."""
 
 
 class Loop(Tracked):
@@ -86,9 +96,10 @@ class Loop(Tracked):
         self.unread: tuple[tuple[Any, ...], ...] = ()
         """Events that the server has delivered, but that nothing has taken, as after a cancelled `receive`. Each has
         its name, its key, its content and perhaps its NAME/GUID."""
-        self.neglected: dict[Any, None] = {}
+        self.neglected: dict[Any, bool | None] = {}
         """The objects that the end of the run must attend to: async generators that are suspended inside a `try`
-        statement, futures whose exceptions nothing has read, and an `Awaiting` for each call that has not started."""
+        statement, futures whose exceptions nothing has read, and an `Awaiting` for each call that has not started.
+        The value is True for a future that the code has cancelled after its failure, and otherwise None."""
         self.busy_handlers = 0
         """Number of the event handlers that have begun and not ended."""
         self.random: random.Random | None = None
@@ -212,7 +223,7 @@ class Loop(Tracked):
         if any(waiter.done() for waiter, _ in self.conditions):
             touch(self).conditions = tuple(each for each in self.conditions if not each[0].done())
 
-    def wind_down(self, spares_work: bool) -> None:
+    def wind_down(self, spares_work: bool, guard: EndGuard | None = None) -> None:
         """Cancels the tasks that remain after the workflow function has ended, and runs their cleanup.
 
         Each task is cancelled only once. With `spares_work`, a task that waits for a worker or for another run is left
@@ -230,11 +241,15 @@ class Loop(Tracked):
             waiting = [task for task, spared in zip(remaining, is_spared, strict=True) if not spared]
             if any(is_spared):  # a task that waits for no operation may be waiting for a spared task
                 waiting = [task for task in waiting if isinstance(task.waiter, Operation)]
+            if waiting and guard is not None:
+                waiting = guard.select(waiting)
             if not waiting:
                 break
             for task in waiting:
                 task.cancel()
             self.run()
+            if guard is not None:
+                guard.on_cancelled()
         while not self.tasks and self._close_generators():
             self.run()
         if not self.tasks:

@@ -17,7 +17,7 @@ from littlehorse.durable.machine.operations import Call, Converted, Definition, 
 from littlehorse.durable.machine.scope import Fault, returning, scope
 from littlehorse.durable.machine.statements import Star, entered, exit_method, is_caught, leaving
 from littlehorse.durable.machine.tracking import holder, inspected, receiver, touch, view
-from littlehorse.durable.machine.watches import Binding, SigningCall, Watch, handing, next_round, showing
+from littlehorse.durable.machine.watches import Binding, Deviation, SigningCall, Watch, handing, next_round, showing
 
 VERSION = 4
 """Increases when bundles can need more of a worker. A worker hands back a version that needs a higher one."""
@@ -35,6 +35,7 @@ __all__ = [
     "Coroutine",
     "Cursor",
     "Definition",
+    "Deviation",
     "Enumerated",
     "Fault",
     "Future",

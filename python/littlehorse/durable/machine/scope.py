@@ -59,8 +59,8 @@ class Watching(Protocol):
     def add_call(self, call: object, cells: Mapping[str, CellType], is_form: bool) -> None:
         """Learns of a call that may lead to a signature, with the variables that it shows or gets, by their paths."""
 
-    def begin_round(self, cells: Mapping[str, CellType]) -> None:
-        """Learns that a loop which assigns these variables begins a round."""
+    def begin_round(self, cells: Mapping[str, CellType], assigned: tuple[str, ...]) -> None:
+        """Learns that a loop begins a round. It assigns these variables, of which forms may show those in `cells`."""
 
     def execute(self, callback: object, arguments: tuple[object, ...]) -> None:
         """Executes a callback of the loop, and notices what a handler changes."""
@@ -128,10 +128,13 @@ class Host(Protocol):
     def needed_watcher(self) -> Watching:
         """Returns the watcher of the activation, after creating it if necessary."""
 
-    def bind_signature(self, signer: str) -> dict[str, object]:
+    def bind_signature(self, signer: str, answer: object) -> dict[str, object]:
         """Binds the values of the running `ask_signed`, whose answer is valid, and returns them."""
 
-    def read_content(self, content: Any, annotation: Any, what: str) -> Any:
+    def unstable_parts(self, form: Any, prefill: Any) -> Any:
+        """Returns the finished records in a prefill that a second validation would change, for `read_content`."""
+
+    def read_content(self, content: Any, annotation: Any, what: str, unstable: Any = None) -> Any:
         """Returns the JSON data of an event or a form as a value of a type. Raises SerdeException."""
 
     def storable_annotation(self, annotation: Any) -> Any:
@@ -148,6 +151,12 @@ class Host(Protocol):
 
     def on_interrupted(self, frame: Frame, is_own_error: bool) -> None:
         """Learns that a frame has raised an exception itself, or has got one at its `await`."""
+
+    def on_unbound(self, error: NameError) -> None:
+        """Learns that the code has read an unbound variable. Records a Fault if a skip has caused that (03/E-7505)."""
+
+    def is_discarding(self) -> bool:
+        """Returns whether the current callback collects exceptions for a `gather` whose list the code ignores."""
 
     def require_ignored_result(self, skipped: Future, is_awaited: bool) -> None:
         """Raises Fault unless the code that reads a skipped branch, with `await` or `result()`, ignores its result."""
@@ -187,6 +196,12 @@ class ScopeState:
     """Operations that the server must stop."""
     cancelled_again: list[Operation]
     """Child runs whose cleanup the server must cancel (03/E-4406)."""
+    cancelled_too_late: list[Future]
+    """Futures that had already ended when they were cancelled."""
+    unbound: dict[str, int]
+    """The variables that skips have unbound in this activation, with the numbers of the skipped tasks."""
+    races: dict[object, list[Future]]
+    """The futures of each `asyncio.wait` with FIRST_COMPLETED that has ended."""
     postponed: Sequence[int]
     """Numbers of the operations that have failed, although the workflow does not know it yet (03/E-1151)."""
     blocked_handlers: int
@@ -244,11 +259,12 @@ class ScopeState:
     """Whether the loading of a version or a run may have left something here, outside any activation."""
 
     __slots__ = (
-        "assignments", "began", "begun", "blocked_handlers", "callback", "cancelled", "cancelled_again", "edited",
-        "entered", "event", "fault", "generators", "handlers", "has_earlier_rules", "has_loaded", "host", "is_deadline",
-        "is_run_cancelled", "logger", "loop", "moved", "new_handlers", "next_event", "now", "outcome", "own_contexts",
-        "paths", "paused", "pinned", "postponed", "raised", "ready", "recorded_values", "return_line", "stacks",
-        "starts", "task", "unstarted", "watcher", "yields",
+        "assignments", "began", "begun", "blocked_handlers", "callback", "cancelled", "cancelled_again",
+        "cancelled_too_late", "edited", "entered", "event", "fault", "generators", "handlers", "has_earlier_rules",
+        "has_loaded", "host", "is_deadline", "is_run_cancelled", "logger", "loop", "moved", "new_handlers",
+        "next_event", "now", "outcome", "own_contexts", "paths", "paused", "pinned", "postponed", "races", "raised",
+        "ready", "recorded_values", "return_line", "stacks", "starts", "task", "unbound", "unstarted", "watcher",
+        "yields",
     )  # fmt: skip
 
     def __init__(self) -> None:
@@ -265,6 +281,9 @@ class ScopeState:
         self.raised = {}
         self.cancelled = []
         self.cancelled_again = []
+        self.cancelled_too_late = []
+        self.unbound = {}
+        self.races = {}
         self.postponed = ()
         self.blocked_handlers = 0
         self.paused = ()

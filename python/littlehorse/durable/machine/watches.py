@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from types import CellType, FunctionType
-from typing import TypedDict
+from typing import NotRequired, TypedDict
 
 from littlehorse.durable.machine.scope import scope
 
@@ -31,6 +31,27 @@ class SignedValue(TypedDict):
     party: str
     """The group that was asked, or else the user."""
     distinct: str
+    is_rejection: NotRequired[bool]
+
+
+@dataclass(slots=True, eq=False)
+class Deviation:
+    """The parts of a variable that no longer agree with a shown value (`activation/signed_values/relatives.py`)."""
+
+    name: str
+    cause: str
+    parts: tuple[str, ...]
+    """Their digests."""
+    is_certain: bool
+    """Whether a call with one of them is refused. Otherwise it is only reported."""
+    is_item: bool = False
+    """Whether they are in a collection, which outlasts the round of a loop."""
+    is_outdated: bool = False
+    """Whether the shown value has changed, and not the variable."""
+    whole: str = ""
+    """If set, the deviation lasts only while the variable has this digest."""
+    added: tuple[str, ...] = ()
+    """If it is a new item (`additions.py`): the digests of that item and of all its parts, the item first."""
 
 
 @dataclass(slots=True, eq=False)
@@ -61,6 +82,8 @@ class Binding:
     sources: tuple[str, ...] = ()
     """What the value may derive from (`format/flows.py`)."""
     signed: SignedValue | None = None
+    signed_at: int = 0
+    """`Watch.clock` at the signature. A later answer of the same call is another person's."""
     form_source: str = ""
     """The source that stands for the result of the form, or of the child run that has had it."""
     is_used: bool = False
@@ -69,11 +92,29 @@ class Binding:
     """Whether the value was signed in the parent or in an earlier generation."""
     is_unreported: bool = False
     """Whether it has arrived with a change, which counts only once a call uses it without a new signature."""
+    relatives: dict[str, str] = field(default_factory=dict)
+    """The variables that the flows connect with a shown value, with their digests when its form opened."""
+    copies: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    """The digests of the shown parts that each of them had then."""
+    assigned: tuple[str, ...] = ()
+    """The variables that the loop of a past round assigns."""
+    deviations: tuple[Deviation, ...] = ()
+    is_repeated: bool = False
+    """Whether its call of `ask_signed` has had an answer before, as in a loop."""
+    is_past: bool = False
+    """Whether a loop that assigns the variable has begun another round since the signature."""
+    nodes: tuple[str, ...] = ()
+    """The calls that may have got the value in the round of its signature."""
 
     @property
     def has_changed(self) -> bool:
         """Whether the value differed at the latest comparison."""
         return self.latest != self.digests.get("[]")
+
+    @property
+    def is_rejected(self) -> bool:
+        """Whether its signer has said no. Its changes are reported, but no call is refused for them."""
+        return self.signed is not None and self.signed.get("is_rejection", False)
 
 
 @dataclass(slots=True, eq=False)
@@ -112,6 +153,10 @@ class Watch:
     """Number of the events and answers so far."""
     arrivals: dict[str, tuple[int, str]] = field(default_factory=dict)
     """The `clock` of the latest event or answer from each source, with its name."""
+    relatives: dict[str, Digests] = field(default_factory=dict)
+    """The digests of the relatives of all bindings at the latest comparison."""
+    earlier_rounds: list[Binding] = field(default_factory=list)
+    """Copies of past bindings that stay with their variables, until their parties sign these again."""
 
     def __call__(self) -> bool:
         """Returns False."""
@@ -134,7 +179,7 @@ def handing[T](call: T, getters: Mapping[str, FunctionType]) -> T:
     return call
 
 
-def next_round(getters: Mapping[str, FunctionType]) -> None:
-    """Begins a round of a loop that has a signed form, and that assigns these variables and fields."""
+def next_round(getters: Mapping[str, FunctionType], assigned: tuple[str, ...] = ()) -> None:
+    """Begins a round of a loop with a signed form. Of all that it assigns, forms may show what has a getter."""
     if (watcher := scope.watcher) is not None:
-        watcher.begin_round(_cells(getters))
+        watcher.begin_round(_cells(getters), assigned)

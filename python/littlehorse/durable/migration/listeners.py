@@ -27,7 +27,7 @@ from littlehorse.durable.migration.objects import CannotMove
 def add_handlers(state: RunState, request: ActivationRequest, frames: Sequence[tuple[Frame, Additions]]) -> None:
     """Gives frames their new variables and handlers. The next activation tells the server. Raises CannotMove."""
     scope.reset()
-    scope.host = RunHost(state.program, request, Masks(state.program, state.notes))
+    scope.host = RunHost(state.program, request, Masks(state.program, state.notes), state.notes)
     scope.loop = state.loop
     for frame, additions in frames:
         cells = frame.cells()

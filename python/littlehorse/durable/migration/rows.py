@@ -20,11 +20,13 @@ from littlehorse._definitions.calls import BINDING_INPUT, as_omitted, is_omitted
 from littlehorse._values.compiled import converter_for
 from littlehorse._values.schemas import schema_of
 from littlehorse._values.schemas.comparison import Difference, Kind, differences
+from littlehorse._values.schemas.edits import renamed_path
 from littlehorse.durable.activation.execution import catch_up
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.signed_values.bindings import after_migration
 from littlehorse.durable.activation.steps import frames_of
+from littlehorse.durable.format.flows import FIELD_SEPARATOR
 from littlehorse.durable.format.nodes import TASK
 from littlehorse.durable.machine.futures import Task
 from littlehorse.durable.machine.operations import Definition, Operation
@@ -97,7 +99,21 @@ def _translated(state: RunState, program: Program, translation: Translation) -> 
     for number, copy in moved.heap.objects().items():
         translation.complete(originals[number], copy)
     moved.notes = state.notes
+    _rename_masked_fields(moved)
     return moved
+
+
+def _rename_masked_fields(state: RunState) -> None:
+    """Lets the masks of the inputs follow renamed fields. An input that lacks a masked path is masked as a whole."""
+    masks = state.notes.get("partly", {})
+    for _, _, input_name, annotation, *_ in state.program.signature.parameters:
+        if (mask := masks.get(input_name)) is not None:
+            schemas = [schema_of(annotation, has_defaults=False)]
+            hidden = [renamed_path(path, schemas) for path in mask["hidden"]]
+            # A public field of the old version may have had the name that a secret has now.
+            taken = {new[0] for old, new in zip(mask["hidden"], hidden, strict=True) if old != new}
+            public = [it for it in mask["public"] if it.split(FIELD_SEPARATOR)[1] not in taken]
+            masks[input_name] = {"hidden": hidden, "public": public}
 
 
 def _new_nodes(pairs: Pairs) -> dict[str, str]:

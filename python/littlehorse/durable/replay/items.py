@@ -1,4 +1,4 @@
-"""Refuses a play that may confuse the items of a loop or a fan-out (03/E-4412, decision 100).
+"""Refuses a play that may confuse the items of a loop or a fan-out (03/E-4412, decision 084).
 
     for customer in customers:
         await pay(customer, amount, reference=uuid4())

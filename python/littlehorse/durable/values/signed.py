@@ -21,18 +21,33 @@ class Signed[T_co]:
 
     answer: T_co
     user: str
-    """The person in whose name the form was answered."""
+    """The person in whose name the form was answered. A deputy answers in their own name."""
     time: datetime
     """When the server accepted the answer, in UTC."""
     actor: str | None = None
     """The person or program that answered on behalf of `user`, if any."""
     values: dict[str, Any] = field(default_factory=dict, hash=False)
     """Copies of the values that the form showed, by their names in `shows`."""
+    absent_user: str | None = None
+    """The person for whom `user` has signed as a deputy, if any."""
 
 
-def signed_answer[T](answer: T, user: str, actor: str, time_ms: int, values: dict[str, Any] | None = None) -> Signed[T]:
+type SigningTime = int | tuple[int, bool]
+"""The time of a signature in milliseconds, and possibly whether its actor is a deputy.
+
+The frozen `ask_signed` of released versions passes this value on without reading it, and has no room for another.
+"""
+
+
+def signed_answer[T](
+    answer: T, user: str, actor: str, signing_time: SigningTime, values: dict[str, Any] | None = None
+) -> Signed[T]:
     """Returns an answer with the fields of its `FormSignature`."""
+    time_ms, is_by_deputy = signing_time if isinstance(signing_time, tuple) else (signing_time, False)
     time = datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=time_ms)
+    if is_by_deputy:
+        # A workflow may pass `user` anywhere as the name of the person who has signed (06/E-9123).
+        return Signed(answer, actor, time, None, values or {}, absent_user=user)
     return Signed(answer, user, time, actor or None, values or {})
 
 
@@ -65,7 +80,11 @@ def checked_rules(exclude: object, distinct: object) -> tuple[tuple[str, ...], s
     people = exclude if isinstance(exclude, Iterable) and not isinstance(exclude, str) else [exclude]
     names: set[str] = set()
     for person in people:
-        given = (person.user, person.actor or person.user) if isinstance(person, Signed) else (person,)
+        given = (
+            (person.user, *filter(None, (person.actor, person.absent_user)))
+            if isinstance(person, Signed)
+            else (person,)
+        )
         names.update(_checked_name(name, "A person in exclude") for name in given)
         if len(names) > EXCLUDED_MAX:
             raise ValueError(f"A form can exclude at most {EXCLUDED_MAX} people")

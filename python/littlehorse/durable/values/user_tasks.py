@@ -10,6 +10,7 @@ from littlehorse._connection.admin.signed_forms_pb2 import DeclaredValue, FormSi
 from littlehorse._connection.admin.workflow_activation_pb2 import UserTaskPrefill
 from littlehorse._definitions.signers import SignedForm
 from littlehorse.durable.values.assignments import literal
+from littlehorse.durable.values.signed import SigningTime
 from littlehorse.model import UTActionTrigger, VariableAssignment, VariableValue
 from littlehorse.model.wf_spec_pb2 import Node
 
@@ -75,4 +76,5 @@ def signed_result(answers: object, signature: FormSignature, rules: SigningRules
     refusal = SignedForm(rules).restriction().refusal(signature.user, signature.actor)
     if refusal or rules.distinct not in ("", signature.distinct):
         return None
-    return answers, signature.user, signature.actor, signature.time_ms
+    time: SigningTime = (signature.time_ms, True) if signature.HasField("absent_account") else signature.time_ms
+    return answers, signature.user, signature.actor, time

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from littlehorse._connection.admin.inbox_pb2 import AnswerAuthor
 from littlehorse._connection.admin.workflow_activation_pb2 import OperationOutcome
 from littlehorse._values.converter import json_text
+from littlehorse._values.notes.format import notes_of, with_notes
 from littlehorse.durable.format.nodes import ASK, HANDLE, RECEIVE
 from littlehorse.durable.memory.calls import OpenCall, value_of
 from littlehorse.durable.values.prefill import kept_values
@@ -42,7 +43,8 @@ class Event:
         if call is None or not self.omitted:
             return self
         kept = kept_values(self.form, self.omitted, prefilled_results_in(call.node))
-        return replace(self, content=VariableValue(json_obj=json_text(json.loads(self.content.json_obj) | kept)))
+        content = VariableValue(json_obj=json_text(json.loads(self.content.json_obj) | kept))
+        return replace(self, content=with_notes(content, notes_of(self.content)))
 
     def is_for(self, run: ServedRun, call: OpenCall) -> bool:
         """Returns whether a call can take it."""

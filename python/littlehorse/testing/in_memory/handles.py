@@ -9,8 +9,10 @@ from littlehorse._definitions.spec_extensions import REPLY_PREFIX, REQUEST_PREFI
 from littlehorse._text.definition_names import event_name
 from littlehorse._text.keys import Key, optional_key_text
 from littlehorse._values.converter import json_text
-from littlehorse._values.passing.answers import omitted_keys, writable_answer
+from littlehorse._values.notes.format import with_notes
+from littlehorse._values.passing.answers import omitted_keys
 from littlehorse._values.passing.contents import form_name
+from littlehorse._values.readers.finished_answers import answer_in_test
 from littlehorse.client.errors import Conflict, InvalidRequest, NotAllowed, NotFound, RunFailed, TimedOut
 from littlehorse.client.events import closed_handler_error, read_reply
 from littlehorse.client.values import read, to_request_value
@@ -31,7 +33,8 @@ def answer_of(form: object, user: str | None, group: str | None = None, actor: s
     """Returns a filled-in form as a run gets it. Raises TypeError."""
     if isinstance(form, (type, dict)):
         raise TypeError(f"An answer is an instance of its form, such as Approval(approved=True), not {form!r}")
-    content = VariableValue(json_obj=json_text(writable_answer(form)))
+    data, notes = answer_in_test(form)
+    content = with_notes(VariableValue(json_obj=json_text(data)), notes)
     return Event(
         form_name(type(form)),
         content,

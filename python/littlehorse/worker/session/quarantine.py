@@ -1,4 +1,4 @@
-"""Executes one at a time of the attempts that the server has *quarantined* (04/E-2311, decision 070).
+"""Executes one at a time of the attempts that the server has *quarantined* (04/E-2311, decision 069).
 
 Such a task was lost twice with its worker. Any of the tasks that were lost together may have killed the process. So a
 worker runs them one by one, and tells the server before each begins. If the process dies again, the server knows which

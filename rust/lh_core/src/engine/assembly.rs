@@ -319,5 +319,6 @@ fn frontend_parts(
         refused_reports: shards.refused_reports.clone(),
         peer_hosts: cluster_peers,
         audit: settings.audit.clone(),
+        is_erasing: settings.is_erasing.clone(),
     }
 }

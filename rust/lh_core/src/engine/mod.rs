@@ -35,7 +35,7 @@ use std::{
     io,
     net::SocketAddr,
     path::Path,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::Ordering, mpsc},
     thread::JoinHandle,
     time::Duration,
 };
@@ -225,6 +225,11 @@ impl Engine {
                 Err(error)
             }
         }
+    }
+
+    /// Refuses the calls of clients while restored data still have what was erased after their backup, or ends that.
+    pub fn set_erasing(&self, is_erasing: bool) {
+        self.settings.is_erasing.store(is_erasing, Ordering::Release);
     }
 
     /// Ends all present and later polls with `UNAVAILABLE`, and keeps serving every other call (04/E-4600). Harmless if

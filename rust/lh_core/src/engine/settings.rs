@@ -1,6 +1,9 @@
 //! Defines the settings of an engine.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{
+    path::PathBuf,
+    sync::{Arc, atomic::AtomicBool},
+};
 
 use lh_machine::pb;
 
@@ -53,6 +56,8 @@ pub struct EngineSettings {
     pub listeners: Vec<ListenerSettings>,
     /// Identifies the owners of tokens; required if a listener uses tokens.
     pub identity_provider: Option<Arc<dyn IdentityProvider>>,
+    /// While this is set, only the calls that form a cluster are served.
+    pub is_erasing: Arc<AtomicBool>,
     /// Number of run shards.
     pub run_shards: u32,
     /// Number of threads that share the shards and connections; at least 1.

@@ -87,6 +87,8 @@ pub struct TokenClaims {
     pub issuer: String,
     /// The claim `sub`; may be empty.
     pub subject: String,
+    /// The e-mail address; may be empty.
+    pub email: String,
 }
 
 /// Finds the owners of tokens.

@@ -107,6 +107,8 @@ pub struct FrontendParts {
     pub peer_hosts: Arc<dyn PeerHosts>,
     /// Queue of administrative calls and refusals for the audit log; `None` = there is no audit log.
     pub audit: Option<Arc<AuditQueue>>,
+    /// While this is set, only the calls that form a cluster are served.
+    pub is_erasing: Arc<AtomicBool>,
 }
 
 /// The gRPC side of one server.

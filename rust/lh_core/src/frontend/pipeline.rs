@@ -16,7 +16,7 @@
 use std::{
     convert::Infallible,
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     task::{Context, Poll, Waker},
     time::Duration,
 };
@@ -115,6 +115,9 @@ impl Pipeline {
         // the task. So reports are accepted even during a shutdown.
         if self.frontend.is_stopping() && !route.is_task_report() {
             return self.reject(status::shutting_down(), request);
+        }
+        if self.frontend.parts.is_erasing.load(Ordering::Acquire) && !route.forms_cluster() {
+            return self.reject(Status::unavailable(status::ERASING), request);
         }
         match self.connection.authenticate(request.headers()) {
             AuthOutcome::Identified(id) => self.dispatch(route, id, request),

@@ -142,6 +142,11 @@ impl Route {
         )
     }
 
+    /// Returns whether servers or operators need the RPC to make a cluster available.
+    pub fn forms_cluster(&self) -> bool {
+        matches!(self.name, "ClusterStatus" | "CopyForMember" | "Join" | "PieceOfCopy" | "RemoveServer")
+    }
+
     /// Returns whether requests contain the id of a TaskRun instead of the name of its TaskDef.
     pub fn names_task_run(&self) -> bool {
         self.is_task_report()
@@ -317,7 +322,7 @@ pub const ROUTES: [Route; 108] = [
 
 /// The RPCs at [`ADMIN_PATH`]. Long-running RPCs access files of the server, or decide which servers get them, so they
 /// need all rights.
-pub const ADMIN_ROUTES: [Route; 93] = [
+pub const ADMIN_ROUTES: [Route; 103] = [
     row("AcknowledgeCause", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("AwaitWfRun", READ, Hot(AwaitWfRun), grant(AclWorkflow, Read)),
     row("Backup", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
@@ -337,6 +342,7 @@ pub const ADMIN_ROUTES: [Route; 93] = [
     // The handler requires the right to change the TaskDef or WfSpec.
     row("DeleteLimit", ADMIN_WRITE, Cold, NO_GRANT),
     row("DeleteNotificationChannel", ADMIN_WRITE, Cold, grant(AclAllResources, AclAction::AllActions)),
+    row("DeletePerson", ADMIN_WRITE, Cold, grant(AclAllResources, AclAction::AllActions)),
     row("DeleteSavedView", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("DeleteSignatures", ADMIN_WRITE, Cold, grant(AclWorkflow, WriteMetadata)),
     row("DeleteWebhook", ADMIN_WRITE, Cold, grant(AclAllResources, AclAction::AllActions)),
@@ -350,6 +356,8 @@ pub const ADMIN_ROUTES: [Route; 93] = [
     row("GetInboxTask", READ, Cold, grant(AclUserTask, Read)),
     row("GetLimit", READ, Cold, grant(AclTask, Read)),
     row("GetPermitWait", READ, Hot(GetPermitWait), grant(AclWorkflow, Read)),
+    // The handlers of `GetPerson`, `PutPerson`, `ListCases` and `RecordSignIn` confine a caller to its own records.
+    row("GetPerson", READ, Cold, NO_GRANT),
     row("GetRepair", READ, Cold, grant(AclWorkflow, Read)),
     row("GetSchedule", READ, Hot(GetSchedule), grant(AclWorkflow, Read)),
     row("GetTaskDefSchema", READ, Cold, grant(AclTask, Read)),
@@ -358,18 +366,22 @@ pub const ADMIN_ROUTES: [Route; 93] = [
     row("GetWfSpecCode", READ, Cold, grant(AclTask, Run)),
     row("GetWfSpecSource", READ, Cold, grant(AclWorkflow, Read)),
     row("Join", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
+    row("LiftLegalHold", ADMIN_WRITE, Cold, grant(AclWorkflow, WriteMetadata)),
     row("ListBackups", READ, Cold, grant(AclAllResources, AclAction::AllActions)),
+    row("ListCases", READ, Cold, NO_GRANT),
     row("ListChildWorkflows", READ, Cold, grant(AclTask, Run)),
     row("ListFailedHandlers", READ, Cold, grant(AclWorkflow, Read)),
     row("ListFailingTasks", READ, Cold, grant(AclWorkflow, Read)),
     row("ListKeyEvents", READ, Hot(ListKeyEvents), grant(AclExternalEvent, Read)),
     row("ListKeyWaiters", READ, Hot(ListKeyWaiters), grant(AclWorkflow, Read)),
+    row("ListLegalHolds", READ, Cold, grant(AclWorkflow, Read)),
     row("ListLimitUse", READ, Hot(ListLimitUse), grant(AclTask, Read)),
     row("ListLimits", READ, Cold, grant(AclTask, Read)),
     row("ListNotificationChannels", READ, Cold, grant(AclAllResources, Read)),
     row("ListOldestTasks", READ, Cold, grant(AclTask, Read)),
     row("ListOldestWfRuns", READ, Cold, grant(AclWorkflow, Read)),
     row("ListOwners", READ, Cold, grant(AclWorkflow, Read)),
+    row("ListPeople", READ, Cold, grant(AclAllResources, AclAction::AllActions)),
     row("ListRepairs", READ, Cold, grant(AclWorkflow, Read)),
     row("ListSavedViews", READ, Cold, grant(AclWorkflow, Read)),
     row("ListSchedules", READ, Cold, grant(AclWorkflow, Read)),
@@ -379,9 +391,11 @@ pub const ADMIN_ROUTES: [Route; 93] = [
     row("ListWorkflowCalls", READ, Cold, grant(AclWorkflow, Read)),
     row("PauseTask", ADMIN_WRITE, Cold, NO_GRANT),
     row("PieceOfCopy", READ, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
+    row("PlaceLegalHold", ADMIN_WRITE, Cold, grant(AclWorkflow, WriteMetadata)),
     row("PurgeTask", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("PutLimit", ADMIN_WRITE, Cold, NO_GRANT),
     row("PutNotificationChannel", ADMIN_WRITE, Cold, grant(AclAllResources, AclAction::AllActions)),
+    row("PutPerson", ADMIN_WRITE, Cold, NO_GRANT),
     row("PutSavedView", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("PutTaskDefWithSchema", ADMIN_WRITE, Cold, grant(AclTask, WriteMetadata)),
     row("PutWebhook", ADMIN_WRITE, Cold, grant(AclAllResources, AclAction::AllActions)),
@@ -391,7 +405,10 @@ pub const ADMIN_ROUTES: [Route; 93] = [
     row("ReadChanges", READ, Cold, grant(AclAllResources, Read)),
     // The handler also requires the right for the RPC that the request names.
     row("ReadDefinitions", READ, Cold, grant(AclWorkflow, Read)),
+    // The handler also requires the rights to read tasks, user tasks and events.
+    row("ReadHeldHistory", READ, Cold, grant(AclWorkflow, Read)),
     row("ReadRows", READ, Hot(ReadRows), grant(AclTask, Run)),
+    row("RecordSignIn", DATA_WRITE, Cold, NO_GRANT),
     row("RemoveServer", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     // Progress is not stored, so it is no write.
     row("ReportProgress", READ, Hot(ReportProgress), grant(AclTask, Run)),

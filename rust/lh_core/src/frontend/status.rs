@@ -18,6 +18,9 @@ use crate::{
 /// Text of refusals during shutdown; clients search for it (08 section 1, step 1).
 pub const SHUTTING_DOWN: &str = "The server is shutting down";
 
+/// Text of refusals by a restored server that is not ready to show its data.
+pub const ERASING: &str = "The server is repeating the erasures that came after its backup: try again in a moment.";
+
 /// Domain of the reasons in error details.
 const REASON_DOMAIN: &str = "littlehorse";
 

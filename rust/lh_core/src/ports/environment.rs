@@ -5,6 +5,8 @@ use std::{io, sync::Arc, time::Duration};
 
 use lh_machine::Writes;
 
+use crate::encryption::Keyring;
+
 /// The store of one shard: an ordered map with atomic batches. Python owns it. Calls may block, so only fetch and flush
 /// threads make them, never those of the frontend or the shard.
 pub trait Store: Send + Sync {
@@ -68,6 +70,10 @@ pub trait Disk: Send + Sync {
     fn sync_directory(&self) -> io::Result<()>;
     /// Bytes that can still be written.
     fn free_bytes(&self) -> io::Result<u64>;
+    /// Keys with which the log in this directory is encrypted.
+    fn keyring(&self) -> Keyring {
+        Keyring::default()
+    }
 }
 
 /// An open file of a [`Disk`].

@@ -11,7 +11,7 @@ pub enum FailureKind {
     Other,
     /// A disk or a quota is full.
     DiskFull,
-    /// Files are damaged or missing, or do not belong together. A member replaces its data (decision 061).
+    /// Files are damaged or missing, or do not belong together. A member replaces its data (decision 028).
     Damage,
     /// The replica has lost entries that it had confirmed.
     OlderCopy,

@@ -403,6 +403,8 @@ fn affects_all_servers(command: &Command) -> bool {
         MetaKind::Quota,
         MetaKind::Server,
         MetaKind::SlotTable,
+        MetaKind::Absence,
+        MetaKind::SignIn,
     ];
     let Some(Kind::MetaWrite(write)) = &command.kind else { return false };
     write.writes.iter().any(|write| write.key.first().is_some_and(|kind| cached.iter().any(|it| *it as u8 == *kind)))

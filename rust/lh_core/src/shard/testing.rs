@@ -8,6 +8,7 @@ use std::{
 
 use lh_machine::Writes;
 
+use crate::encryption::Keyring;
 use crate::ports::{Disk, DiskFile, Store};
 
 #[derive(Clone, Default)]
@@ -29,6 +30,7 @@ struct Content {
     full: Option<io::ErrorKind>,
     fail_move: bool,
     fail_creation: bool,
+    keyring: Keyring,
 }
 
 /// A disk in memory; clones are the same disk.
@@ -92,6 +94,10 @@ impl MemoryDisk {
 }
 
 impl Disk for MemoryDisk {
+    fn keyring(&self) -> Keyring {
+        self.0.lock().unwrap().keyring.clone()
+    }
+
     fn list(&self) -> io::Result<Vec<String>> {
         Ok(self.0.lock().unwrap().files.keys().cloned().collect())
     }

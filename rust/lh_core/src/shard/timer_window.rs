@@ -1,4 +1,4 @@
-//! Keeps only the next timers of a shard in memory, because every retained or sleeping run has a timer (decision 090).
+//! Keeps only the next timers of a shard in memory, because every retained or sleeping run has a timer (decision 004).
 //!
 //! ```text
 //!   timer table, sorted by due time:   [ fired ][ window: handed to the effects )end[ in the store only ...

@@ -139,6 +139,7 @@ fn settings(data_dir: PathBuf) -> EngineSettings {
         authentication: AuthenticationKind::None,
     };
     EngineSettings {
+        is_erasing: Default::default(),
         store_directories: vec![data_dir.clone()],
         data_dir,
         listeners: vec![listener],

@@ -110,6 +110,7 @@ impl Bench {
             machine_version: lh_core::ports::ClusterMachineVersion::default(),
             call_memory_bytes,
             refused_reports: Default::default(),
+            is_erasing: Default::default(),
             disk_space: SharedDiskSpace::default(),
             peer_hosts: Arc::new(()),
             audit: None,

@@ -1,11 +1,11 @@
-//! Lets the timeout of an attempt wait until its function has stopped (04/E-7030, decision 171).
+//! Lets the timeout of an attempt wait until its function has stopped (04/E-7030, decision 080).
 //!
 //! A thread cannot be interrupted, and an `async` function may need time to clean up. So if the worker is in contact
 //! and has not reported that the function has stopped, the attempt becomes *overdue* and stays RUNNING. The worker's
 //! next report ends it as timed out. A result in that report counts as a late one (`late_reports`).
 //!
 //! A function that does not stop in time has *hung*. Its run then fails, because a retry or an `except` block would run
-//! beside it (04/E-7032, decision 180).
+//! beside it (04/E-7032).
 
 use super::lost_attempts;
 use crate::{

@@ -8,6 +8,7 @@ use crate::{
 
 /// Puts the record back, or deletes it with its timer and its index entries once it is empty.
 pub(crate) fn put_back_or_delete(state: &mut State, stamp: &Stamp, mut record: Box<Run>, effects: &mut Effects) {
+    correlated_event::taken_events::forget_expired(&mut record, stamp.now_ms);
     let mut context = state.context(stamp, effects);
     if record.deadlines.is_empty() {
         deadline::cancel_timer(&mut record, &mut context);
@@ -18,6 +19,7 @@ pub(crate) fn put_back_or_delete(state: &mut State, stamp: &Stamp, mut record: B
         TreeRecord::Run | TreeRecord::EarlyEvents => false,
         TreeRecord::CorrelationKey(correlation) => !correlated_event::is_empty(correlation),
         TreeRecord::Schedule(_) | TreeRecord::KeptSignature(_) | TreeRecord::SignatureLedger(_) => true,
+        TreeRecord::LegalHolds(_) | TreeRecord::HeldItem(_) => true,
     };
     if is_needed || !record.events.is_empty() {
         state.put_run(record);

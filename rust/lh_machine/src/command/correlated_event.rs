@@ -6,6 +6,7 @@
 //! NodeRun gets an ExternalEvent by message. A key of a Python workflow can have a [`series`] of events.
 
 mod series;
+pub(super) mod taken_events;
 
 use std::collections::BTreeMap;
 
@@ -85,6 +86,14 @@ impl CommandBehavior for internal::PutCorrelatedEvent {
         crate::schema::sender::copy_from(&mut checked, &mut content, version);
         let record_key = record_key(tenant, &id);
         let mut record = state.take_auxiliary(&record_key).unwrap_or_else(|| Box::new(empty(tenant, &id)));
+        if let Some(Err(rejection)) = record
+            .kind
+            .correlation()
+            .map(|correlation| taken_events::require_new(correlation, &self.event_id, &content))
+        {
+            state.return_run(record);
+            return Err(rejection);
+        }
         if let Some(correlation) = record.kind.correlation().filter(|correlation| correlation.event.is_some()) {
             // A rejected command changes nothing, so expired events are removed from a copy.
             let mut current = correlation.clone();
@@ -226,14 +235,15 @@ pub(super) fn remove_event(record: &mut Run) {
         (correlation.event, correlation.event_id) = (None, None);
         correlation.earlier.clear();
         correlation.sent.clear();
+        correlation.taken.clear();
         correlation.broadcast_copies = 0;
     }
     record.deadlines.clear();
 }
 
-/// Returns whether there is neither an event nor a NodeRun that waits for one.
+/// Returns whether there is neither an event, present or remembered, nor a NodeRun that waits for one.
 pub(super) fn is_empty(correlation: &internal::Correlation) -> bool {
-    correlation.event.is_none() && correlation.waiting.is_empty()
+    correlation.event.is_none() && correlation.waiting.is_empty() && correlation.taken.is_empty()
 }
 
 fn empty(tenant: &str, id: &pb::CorrelatedEventId) -> Run {

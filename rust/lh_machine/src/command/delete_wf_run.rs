@@ -8,15 +8,19 @@
 //! WorkflowEvents, and after the last part it begins again instead of disappearing. DeleteWfRun clears `renewal` to
 //! prevent that.
 //!
-//! The signatures of deleted NodeRuns move to records of their own (see `signatures/`).
+//! The signatures of deleted NodeRuns move to records of their own (see `signatures/`). A legal hold refuses a
+//! deletion, and keeps the history of a run that continues as new (see `legal_holds/`).
 
 use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State,
+    admin::HeldItem,
     command::{AdmissionClass, CommandBehavior, CommandProperties, run_wf::key_runs},
     index,
-    internal::{ChildRun, Deadline, NodeRecord, deadline::Kind},
+    internal::{ChildRun, Deadline, NodeRecord, Renewal, deadline::Kind},
     invariants::invariant_broken,
-    key, limits,
+    key,
+    legal_holds::{self, held_history},
+    limits,
     missing_records::ancestor_records,
     mutants::{self, Mutant},
     operations::cancel::succession,
@@ -24,13 +28,14 @@ use crate::{
     read,
     run::{
         NodeRunRef, Run, TaskRunRef,
-        activation::renewal,
+        activation::{renewal, unread_key_events},
         advance, is_terminal,
         related_runs::{self, Children},
         task_run_ref,
         waits::correlation,
         waits::deadline,
         waits::early_events,
+        waits::events,
     },
     signatures::ledger,
     trace,
@@ -67,6 +72,9 @@ impl CommandBehavior for pb::DeleteWfRunRequest {
 
     /// Deletes the run, whatever its status. It need not exist (03/E-941).
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
+        if let Some(id) = self.id.as_ref().filter(|id| state.has_run(&key::run(tenant, id))) {
+            legal_holds::require_none(state, tenant, key::root_id(id))?;
+        }
         let Some(mut run) = self.id.as_ref().and_then(|id| state.take_run(&key::run(tenant, id))) else {
             return Ok(Reply::Done);
         };
@@ -142,11 +150,14 @@ pub(super) fn delete(state: &mut State, stamp: &Stamp, mut run: Box<Run>, from: 
     state.ended_runs.push(run.key.clone());
     crate::run::activation::blocked_tasks::release_descendants(&mut run, &mut state.context(stamp, effects));
     if run.history.renewal.is_none() && !run.events.is_empty() {
-        crate::run::activation::unread_key_events::return_all(&mut run, &mut state.context(stamp, effects));
+        unread_key_events::return_all(&mut run, &mut state.context(stamp, effects));
+    }
+    if from == FIRST && !run.events.is_empty() {
+        unread_key_events::release_used(&run, &mut state.context(stamp, effects));
     }
     let id = run.id();
     let node_refs: Vec<NodeRunRef> = positions(&run, from, deleted_event_count(&run)).take(DELETES_MAX).collect();
-    delete_records(state, stamp, &mut run, &node_refs, effects);
+    let held_steps = delete_records(state, stamp, &mut run, &node_refs, effects);
     if let Some(last) = node_refs.last().filter(|_| node_refs.len() == DELETES_MAX) {
         let next = NodeRunRef { position: last.position + 1, ..*last };
         schedule_next_part(&mut run, next, stamp.now_ms);
@@ -154,8 +165,9 @@ pub(super) fn delete(state: &mut State, stamp: &Stamp, mut run: Box<Run>, from: 
         // The timer that triggered this command has fired, although the run still has it as armed.
         deadline::cancel_timer(&mut run, &mut context);
         deadline::update_timer(&mut run, &mut context);
+        let tenant = run.tenant.clone();
         state.put_run(run);
-        return;
+        return held_history::keep(state, &tenant, held_steps);
     }
     let mut context = state.context(stamp, effects);
     deadline::cancel_timer(&mut run, &mut context);
@@ -185,10 +197,7 @@ pub(super) fn delete(state: &mut State, stamp: &Stamp, mut run: Box<Run>, from: 
     }
     ledger::keep_changes(state, stamp, &run, effects);
     if let Some(next) = run.history.renewal.take() {
-        let mut context = state.context_with_ancestors(&run.tenant, &id, stamp, effects);
-        let run = advance::advance(renewal::next_generation(run, *next, &mut context), &mut context);
-        let related_runs = context.related_runs;
-        return state.put_back(run, related_runs);
+        return renew(state, stamp, (run, *next), held_steps, effects);
     }
     // The children outlive the run. Their list moves to an ancestor, or stays behind under the id of a deleted root.
     let left: Vec<ChildRun> = std::mem::take(&mut run.children).into_values().collect();
@@ -202,10 +211,42 @@ pub(super) fn delete(state: &mut State, stamp: &Stamp, mut run: Box<Run>, from: 
     ledger::on_run_deleted(state, stamp, &run, effects);
 }
 
+/// Begins the next generation of a run whose records were deleted. `held` has what a legal hold keeps of the last ones.
+fn renew(
+    state: &mut State,
+    stamp: &Stamp,
+    (old, next): (Box<Run>, Renewal),
+    mut held: Vec<HeldItem>,
+    effects: &mut Effects,
+) {
+    let (tenant, id) = (old.tenant.clone(), old.id());
+    if legal_holds::is_held(state, &old) {
+        held.extend(read::held_items::of_generation(state, &old));
+    }
+    let mut context = state.context_with_ancestors(&tenant, &id, stamp, effects);
+    let run = renewal::next_generation(old, next, &mut context);
+    // The next generation has the latest events itself.
+    held.retain(|item| {
+        let names = item.external_event.as_ref().and_then(|event| event.id.as_ref()).map(events::names);
+        names.is_none_or(|(name, guid)| run.events.external(&name, &guid).is_none())
+    });
+    let run = advance::advance(run, &mut context);
+    let related_runs = context.related_runs;
+    state.put_back(run, related_runs);
+    held_history::keep(state, &tenant, held);
+}
+
 /// Deletes the NodeRuns and WorkflowEvents at these positions. If the run continues as new, the clients that follow its
-/// progress are sent the deleted steps, which they can no longer read.
-fn delete_records(state: &mut State, stamp: &Stamp, run: &mut Run, node_refs: &[NodeRunRef], effects: &mut Effects) {
+/// progress are sent the deleted steps, which they can no longer read. Returns what a legal hold keeps of them.
+fn delete_records(
+    state: &mut State,
+    stamp: &Stamp,
+    run: &mut Run,
+    node_refs: &[NodeRunRef],
+    effects: &mut Effects,
+) -> Vec<HeldItem> {
     let id = run.id();
+    let mut held_nodes = (run.history.renewal.is_some() && legal_holds::is_held(state, run)).then(Vec::new);
     let mut steps = Vec::new();
     let mut signed_forms = Vec::new();
     for node_ref in node_refs {
@@ -232,12 +273,16 @@ fn delete_records(state: &mut State, stamp: &Stamp, run: &mut Run, node_refs: &[
         if record.signing.is_some() {
             signed_forms.push(record.clone());
         }
+        if let Some(held_nodes) = &mut held_nodes {
+            held_nodes.push(record.clone());
+        }
         delete_tasks(state, stamp, run, record, effects);
     }
     ledger::keep_signatures(state, stamp, run, &signed_forms, effects);
     if !steps.is_empty() {
         effects.removed_steps.push((run.key.clone(), steps));
     }
+    held_nodes.map(|records| read::held_items::of_nodes(state, run, records)).unwrap_or_default()
 }
 
 /// Removes the run from the children of its nearest existing ancestor. A node that waits for the run fails (03/E-491).

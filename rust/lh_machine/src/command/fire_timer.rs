@@ -19,6 +19,7 @@ use crate::{
     },
     invariants::invariant_broken,
     key,
+    legal_holds::held_history,
     limits::{permit_pools, run_start},
     missing_records::ancestor_records,
     node::{external_event, sleep, task, task_backoff::RetryAdvice, task_expiry, task_heartbeats, user_task::trigger},
@@ -51,6 +52,7 @@ impl CommandBehavior for internal::FireTimer {
             keys.extend(ledger::key_for_deletion(run));
         } else if run.is_none() {
             keys.extend(ledger::expired_keys(state, keys.first()));
+            keys.extend(held_history::expired_keys(state, keys.first()));
         }
         keys.extend(key_runs::records_of(state, keys.first()));
         keys
@@ -100,6 +102,7 @@ impl CommandBehavior for internal::FireTimer {
             outages::postpone_timeouts(&mut run, &self.outages, MachineVersion::from_stamp(stamp));
         }
         let stamp = &Stamp { now_ms: command_time(state, &run, stamp.now_ms), ..*stamp };
+        let held_events = held_history::expiring_events(state, &run, stamp.now_ms);
         let mut context = state.context_with_ancestors(tenant, wf_run_id, stamp, effects);
         deadline::cancel_timer(&mut run, &mut context);
         for due in deadline::take_due(&mut run, stamp.now_ms) {
@@ -108,6 +111,7 @@ impl CommandBehavior for internal::FireTimer {
         let run = advance::advance(run, &mut context);
         let related_runs = context.related_runs;
         state.put_back(run, related_runs);
+        held_history::keep(state, tenant, held_events);
         Ok(Reply::Done)
     }
 }
@@ -184,6 +188,9 @@ fn handle_auxiliary(
     }
     if matches!(auxiliary.kind, run::TreeRecord::SignatureLedger(_)) {
         return ledger::on_timer(state, stamp, auxiliary, effects);
+    }
+    if matches!(auxiliary.kind, run::TreeRecord::LegalHolds(_)) {
+        return held_history::on_timer(state, stamp, auxiliary, effects);
     }
     auxiliary_record::put_back_or_delete(state, stamp, auxiliary, effects);
 }

@@ -20,10 +20,12 @@ fn admission_class(write: &internal::meta_write::Write) -> AdmissionClass {
         _ if write.value.is_none() => AdmissionClass::Removal,
         // These small entries delete runs, take rights away, let a server start or leave, and end an archive that keeps
         // the log.
-        Some(BulkJob | Principal | Application | Quota | Server | Archive) => AdmissionClass::Removal,
+        Some(BulkJob | Erasure | Principal | Application | Quota | Server | Archive) => AdmissionClass::Removal,
         // Repairs erase runs too, and a channel stores which problems it has sent, of which a full disk is one.
         Some(Repair | RepairResults | NotificationChannel) => AdmissionClass::Removal,
         Some(Limit | Webhook | Acknowledgement) => AdmissionClass::ExistingWork,
+        // Open runs need their forms answered.
+        Some(Person | Absence | SignIn | Mailbox) => AdmissionClass::ExistingWork,
         _ => AdmissionClass::Definition,
     }
 }

@@ -10,6 +10,7 @@ pub mod claim_task;
 pub mod conditional;
 pub mod correlated_event;
 pub mod delete_wf_run;
+mod digest_masked_values;
 mod end_backoff;
 pub mod fire_timer;
 mod message_group;
@@ -81,6 +82,7 @@ pub fn behavior(kind: &Kind) -> &dyn CommandBehavior {
         Kind::RescueThreadRun(command) => command,
         Kind::DeleteWfRun(command) => command,
         Kind::DeleteSignatures(command) => command,
+        Kind::ChangeLegalHold(command) => command,
         Kind::PutExternalEvent(command) => command,
         Kind::PutEventByKey(command) => command,
         Kind::PutKeyedEvent(command) => command,
@@ -104,6 +106,7 @@ pub fn behavior(kind: &Kind) -> &dyn CommandBehavior {
         Kind::RerunWfRun(command) => command,
         Kind::EndBackoff(command) => command,
         Kind::AcknowledgeFailure(command) => command,
+        Kind::DigestMaskedValues(command) => command,
         Kind::FreezeTrees(command) => command,
         Kind::ImportTrees(command) => command,
         Kind::ReleaseTrees(command) => command,

@@ -2,7 +2,7 @@
 //!
 //! Messages are never rejected, and take effect once (05/E-85).
 
-use super::{correlated_event, run_wf, scheduled_wf_run};
+use super::{correlated_event, correlated_event::taken_events, run_wf, scheduled_wf_run};
 use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
@@ -41,6 +41,7 @@ pub fn target(message: &internal::ReceiveMessage) -> Option<MessageTarget<'_>> {
         Message::AwaitCorrelation(message) => message.id.as_ref().map(MessageTarget::Correlation),
         Message::StopAwaitingCorrelation(message) => message.id.as_ref().map(MessageTarget::Correlation),
         Message::ReturnCorrelatedEvent(message) => message.id.as_ref().map(MessageTarget::Correlation),
+        Message::ReleaseCorrelatedEvents(message) => message.id.as_ref().map(MessageTarget::Correlation),
         Message::CheckKey(message) => message.id.as_ref().map(MessageTarget::Correlation),
         Message::KeyChecked(message) => message.node_run_id.as_ref()?.wf_run_id.as_ref().map(MessageTarget::Run),
         Message::DeliverCorrelatedEvent(message) => {
@@ -144,6 +145,7 @@ impl CommandBehavior for internal::ReceiveMessage {
             }
             Some(Message::DeliverCorrelatedEvent(message)) => deliver_event(state, stamp, tenant, message, effects),
             Some(Message::ReturnCorrelatedEvent(it)) => correlated_event::take_back(state, stamp, tenant, it, effects),
+            Some(Message::ReleaseCorrelatedEvents(it)) => taken_events::release(state, stamp, tenant, it, effects),
             Some(Message::CheckKey(check)) => return_check(state, tenant, check, effects),
             Some(Message::KeyChecked(check)) => on_key_checked(state, stamp, tenant, check, effects),
             Some(Message::VariableWritten(message)) => {

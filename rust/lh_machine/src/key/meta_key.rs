@@ -62,6 +62,18 @@ pub enum MetaKind {
     Application = 27,
     /// The highest release of an application or a definition: tenant, `KIND/NAME`.
     Release = 28,
+    /// The address and the choices of a user or a group: tenant, name.
+    Person = 40,
+    /// The period in which a user is absent, and the deputy: tenant, name.
+    Absence = 41,
+    /// What the latest sign-in has said about a user: name.
+    SignIn = 42,
+    /// What the messages to a user or a group have reported: tenant, name.
+    Mailbox = 43,
+    /// The digests of what an erasure has deleted, for the backups that still have it: name.
+    Erasure = 44,
+    /// The key under which indexes have digests of masked values, without a name; and `complete`, once all runs have it.
+    IndexKey = 45,
 }
 
 impl MetaKind {
@@ -74,6 +86,7 @@ impl MetaKind {
             BulkJob, MigrationPlan, Repair, Webhook, Acknowledgement, RepairResults, Placement, Limit,
             NotificationChannel, SlotTable, SavedView, Archive, WfSpecSource, WfSpecCode, TaskDefSchema, Ownership,
             Application, Release,
+            Person, Absence, SignIn, Mailbox, Erasure, IndexKey,
         ];
         kinds.into_iter().find(|kind| *kind as u8 == byte)
     }

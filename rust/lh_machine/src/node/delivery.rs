@@ -75,6 +75,10 @@ fn start(
     start.identity = crate::run::call_keys::next_key(run, call, context.machine_version);
     start.trace = trace::of_child(run, node_ref, context.now_ms).and_then(|it| it.context).map(Box::new);
     start.starter.clone_from(&run.history.starter);
+    if let Some(starter) = &mut start.starter {
+        // The person has not asked for this run, so it is none of their cases (06/E-9140).
+        starter.is_person = false;
+    }
     start.follows_signed_form = signed_values::follows_signed_form(run, &context.related_runs);
     if start.follows_signed_form {
         let spec = run_child_wf::spec(run, node_ref.thread, node, context)?;

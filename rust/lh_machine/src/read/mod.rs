@@ -6,6 +6,7 @@
 mod activation_rows;
 pub mod events;
 mod get;
+pub(crate) mod held_items;
 mod history;
 mod list;
 mod moment;

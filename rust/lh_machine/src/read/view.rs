@@ -84,6 +84,33 @@ impl<'a> ReadView<'a> {
         })
     }
 
+    /// Creates the view of a run in memory.
+    pub(super) fn of_run(state: &'a State, run: &'a Run) -> Self {
+        let nodes = run.nodes.iter().map(|(node_ref, record)| (*node_ref, record.as_ref())).collect();
+        let children = run.children.iter().map(|(id, child)| (id.as_str(), child)).collect();
+        let variables = run.variables.values().collect();
+        let (archived, queued) = (run.archived_threads.values().collect(), run.queued_threads.values().collect());
+        let (wf_run, deadlines, threads) = (&run.wf_run, run.deadlines.as_slice(), OnceCell::new());
+        let limits = run.threads.get(&0).and_then(|thread| thread.limits.as_deref());
+        ReadView {
+            state,
+            wf_run,
+            nodes,
+            variables,
+            archived,
+            queued,
+            children,
+            deadlines,
+            limits,
+            masked_outputs: masked_outputs(run.threads.values()),
+            is_cancelled: run.is_cancelled(),
+            origin: run.threads.get(&0).and_then(|thread| thread.origin.as_deref()),
+            outcome: run.threads.get(&0).and_then(|thread| thread.outcome.as_deref()),
+            history: Some(&run.history),
+            threads,
+        }
+    }
+
     /// Returns whether activations decide what the run does.
     pub(crate) fn has_activations(&self) -> bool {
         self.activations().is_some()
@@ -239,29 +266,7 @@ fn with_view<T>(
 ) -> Result<T, ReadInterrupt> {
     let run_key = key::run(tenant, id);
     if let Some(run) = state.run(&run_key) {
-        let nodes = run.nodes.iter().map(|(node_ref, record)| (*node_ref, record.as_ref())).collect();
-        let children = run.children.iter().map(|(id, child)| (id.as_str(), child)).collect();
-        let variables = run.variables.values().collect();
-        let (archived, queued) = (run.archived_threads.values().collect(), run.queued_threads.values().collect());
-        let (wf_run, deadlines, threads) = (&run.wf_run, run.deadlines.as_slice(), OnceCell::new());
-        let limits = run.threads.get(&0).and_then(|thread| thread.limits.as_deref());
-        return see(ReadView {
-            state,
-            wf_run,
-            nodes,
-            variables,
-            archived,
-            queued,
-            children,
-            deadlines,
-            limits,
-            masked_outputs: masked_outputs(run.threads.values()),
-            is_cancelled: run.is_cancelled(),
-            origin: run.threads.get(&0).and_then(|thread| thread.origin.as_deref()),
-            outcome: run.threads.get(&0).and_then(|thread| thread.outcome.as_deref()),
-            history: Some(&run.history),
-            threads,
-        });
+        return see(ReadView::of_run(state, run));
     }
     // A cached record that is no run, such as one of events that were posted in advance, also rules out a run.
     if state.is_deleted(&run_key) || state.record(&run_key).is_some() {

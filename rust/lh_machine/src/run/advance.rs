@@ -126,6 +126,7 @@ fn advance_one(run: &mut Run, guard: &mut LoopGuard, context: &mut Context<'_>) 
     activation::abandoned_children::on_advanced(run, context);
     cancelled_children::report(run, &mut context.related_runs);
     related_runs::notify_parent(run, &mut context.related_runs, context.machine_version);
+    succession::notify_parent(run, &mut context.related_runs);
 }
 
 /// Executes one pass (03/E-301): starts queued threads while the limit allows, then interrupt handlers and failure

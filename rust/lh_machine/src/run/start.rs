@@ -193,7 +193,7 @@ pub(super) fn activate_thread(
         parent.and_then(|parent| run.threads.get(&parent)).is_some_and(|it| it.awaits_cancellation);
     run.threads.insert(number, internal::ThreadState { number, awaits_cancellation, ..Default::default() });
     if number == 0 {
-        crate::index::choose_value_index(run, context.machine_version);
+        crate::index::choose_value_index(run, context.machine_version, context.definitions);
     }
     if number == 0 && context.machine_version.is_at_least(FIRST_VERSIONS) {
         run.history.first_version = context.machine_version.number();

@@ -24,6 +24,7 @@ impl CommandBehavior for DeleteSignatures {
         if MachineVersion::from_stamp(stamp).is_before(LASTING_SIGNATURES) {
             return Err(empty_command());
         }
+        crate::legal_holds::require_none(state, tenant, &self.root_id)?;
         let Some(mut ledger) = Ledger::take(state, tenant, &self.root_id) else { return Ok(Reply::Done) };
         for key in signature_keys(self, tenant) {
             ledger.delete_signature(state, &key);

@@ -12,6 +12,7 @@ use crate::{
     read::public_variable,
     run::{Run, VariableRef, history::shown_values},
     schema,
+    value::types,
 };
 
 fn prefill(record: &NodeRecord) -> UserTaskPrefill {
@@ -60,7 +61,11 @@ fn of_form(run: &Run, record: &NodeRecord, now_ms: i64) -> Option<KeptSignature>
     let variable_named = |name: &str| run.variables.get(&VariableRef::new(0, name));
     let shown_variables = signing.shown.iter().flat_map(|shown| &shown.values).map(|it| &it.variable);
     let compared = signing.shown.clone().filter(|shown| shown.watch_id.is_empty());
-    let masked_variables = shown_variables.filter(|name| variable_named(name).is_some_and(|it| it.masked));
+    // A worker has masked the values of a watched form, so only a declaration can mask them later (06/E-8106).
+    let is_watched = signing.shown.is_some() && compared.is_none();
+    let masked_variables = shown_variables.filter(|name| {
+        variable_named(name).is_some_and(|it| it.masked) && (!is_watched || is_declared_masked(run, name))
+    });
     Some(KeptSignature {
         task: Some(pb::UserTaskRun { events: Vec::new(), ..task.clone() }),
         // The rules name other people, and no export has them.
@@ -80,6 +85,12 @@ fn of_form(run: &Run, record: &NodeRecord, now_ms: i64) -> Option<KeptSignature>
         kept_ms: now_ms,
         ..KeptSignature::default()
     })
+}
+
+fn is_declared_masked(run: &Run, name: &str) -> bool {
+    let thread = run.spec.thread(&run.spec.wf_spec.entrypoint_thread_name);
+    let mut declared = thread.into_iter().flat_map(|it| &it.variable_defs).filter_map(|it| it.var_def.as_ref());
+    declared.any(|variable| variable.name == name && types::var_def_type(variable).masked)
 }
 
 /// Returns the early changes of a run with their values, which its ancestors lack. For a form from before machine version

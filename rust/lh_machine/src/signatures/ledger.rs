@@ -13,7 +13,7 @@ use crate::{
         ChildRun, KeptChanges, NodeRecord, SignatureLedger,
         deadline::{Kind, Retention},
     },
-    key,
+    key, legal_holds,
     pb::WfRunId,
     run::{
         Run, TreeRecord, control::retention, encoding::tree_record::new_auxiliary, history::signed_values::lineage_ids,
@@ -128,14 +128,6 @@ impl Ledger {
         }
     }
 
-    fn is_tree_stored(&self, state: &State) -> bool {
-        fn is_or_has_run(child: &ChildRun) -> bool {
-            !child.is_deleted || child.children.iter().any(is_or_has_run)
-        }
-        let root_key = key::run(&self.record.tenant, &root_of(&self.root));
-        state.has_run(&root_key) || state.children(&root_key).is_some_and(|all| all.values().any(is_or_has_run))
-    }
-
     /// Returns the ledger to the state while a run of its tree exists.
     fn put_back(self, state: &mut State, stamp: &Stamp, effects: &mut Effects) {
         let due_ms = self.record.deadlines.first().map_or(stamp.now_ms + REVIEW_MS, |deadline| deadline.due_ms);
@@ -144,7 +136,11 @@ impl Ledger {
 
     /// Returns the ledger to the state with the timer that its tree calls for, or deletes it if nothing needs it.
     pub(super) fn settle(mut self, state: &mut State, stamp: &Stamp, effects: &mut Effects) {
-        let is_tree_stored = self.is_tree_stored(state);
+        let is_held = legal_holds::is_case_held(state, &self.record.tenant, &self.root);
+        if is_held {
+            self.content.expired_before = self.content.first_number;
+        }
+        let is_tree_stored = is_held || is_tree_stored(state, &self.record.tenant, &self.root);
         if !is_tree_stored && self.content.count == 0 {
             deadline::cancel_timer(&mut self.record, &mut state.context(stamp, effects));
             return discard(state, &self.record);
@@ -177,7 +173,24 @@ impl Ledger {
     }
 }
 
-fn discard(state: &mut State, record: &Run) {
+/// Returns whether any run of a tree exists.
+pub(crate) fn is_tree_stored(state: &State, tenant: &str, root: &str) -> bool {
+    fn is_or_has_run(child: &ChildRun) -> bool {
+        !child.is_deleted || child.children.iter().any(is_or_has_run)
+    }
+    let root_key = key::run(tenant, &root_of(root));
+    state.has_run(&root_key) || state.children(&root_key).is_some_and(|all| all.values().any(is_or_has_run))
+}
+
+/// Sets the timer of a tree's ledger again, because a legal hold was placed or lifted.
+pub(crate) fn review(state: &mut State, stamp: &Stamp, tenant: &str, root: &str, effects: &mut Effects) {
+    if let Some(ledger) = Ledger::take(state, tenant, root) {
+        ledger.settle(state, stamp, effects);
+    }
+}
+
+/// Deletes a record below a root that was taken out of the state, with its index entries.
+pub(crate) fn discard(state: &mut State, record: &Run) {
     for entry in &record.stored.index {
         state.pending_writes.insert(entry.clone(), None);
     }

@@ -40,6 +40,7 @@ pub struct Definitions {
     /// Tenants with a change feed, and which changes it includes (07/T-1).
     followed_tenants: BTreeMap<String, pb::OutputTopicConfig>,
     limits: LimitIndex,
+    index_key: Vec<u8>,
 }
 
 /// The definitions of one tenant, for value checks outside of a run.
@@ -176,6 +177,11 @@ impl Definitions {
         &self.limits
     }
 
+    /// Returns the key for the digests of masked values. It is empty until a server encrypts its data.
+    pub fn index_key(&self) -> &[u8] {
+        &self.index_key
+    }
+
     /// Returns whether a tenant has a change feed, which includes at least its definitions (07/T-1, T-8).
     pub fn is_followed(&self, tenant: &str) -> bool {
         self.followed_tenants.contains_key(tenant)
@@ -230,6 +236,9 @@ impl Definitions {
                 let record: internal::LimitRecord = super::decode(value)?;
                 let limit = admin::Limit::decode(&*record.limit).map_err(|_| damaged("limit"))?;
                 self.limits.put(key, record.uid, limit);
+            }
+            Some((_, Some(MetaKind::IndexKey))) => {
+                self.index_key = value.strip_prefix(&[key::FORMAT]).ok_or_else(|| damaged("index key"))?.to_vec();
             }
             Some((_, Some(MetaKind::Tenant))) => {
                 let tenant: pb::Tenant = super::decode(value)?;
@@ -293,6 +302,10 @@ impl Definitions {
                 let record = internal::LimitRecord { uid, limit: value.to_vec() };
                 writes.insert(stored, Some(record::with_format(&record)));
                 self.limits.put(key, uid, limit);
+            }
+            Some(MetaKind::IndexKey) if key::meta_name(key).is_empty() => {
+                writes.insert(stored, Some([&[key::FORMAT], value].concat()));
+                self.index_key = value.to_vec();
             }
             _ => {}
         }

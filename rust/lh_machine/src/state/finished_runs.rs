@@ -1,4 +1,4 @@
-//! Encodes finished runs before the next flush and removes them from memory (decision 017).
+//! Encodes finished runs before the next flush and removes them from memory (decision 002).
 //!
 //! They are encoded only once, while they are still in the processor's caches. Until the store has such a record,
 //! [`State::unflushed_record`] returns it: it must be called before a run that is not in memory is read from the store.

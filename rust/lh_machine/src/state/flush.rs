@@ -1,6 +1,6 @@
 //! Collects the writes to the store as one set that ends at a log entry.
 //!
-//! Records are encoded once per flush (decision 002), in slices between which commands continue (decision 009).
+//! Records are encoded once per flush, in slices between which commands continue (decision 002).
 //!
 //! A set is *open* while it is encoded, and *handed over* while the store writes it. It must contain the state as of
 //! the log entry at which it was started. So a command that changes a run of the open set first encodes that run. A
@@ -365,7 +365,7 @@ fn spill(
     bytes
 }
 
-/// Moves WorkflowEvents, which never change, to records of their own if the run has too many (decision 015). Returns
+/// Moves WorkflowEvents, which never change, to records of their own if the run has too many (decision 003). Returns
 /// the memory that these records take until the store has them, in bytes.
 fn spill_workflow_events(
     run: &mut Run,

@@ -26,3 +26,6 @@ pub const CLOSED_HANDLERS: BehaviorChange = BehaviorChange::since(23);
 
 /// A child without a retention goes with its parent. Before version 23, it was kept forever (03/E-8150).
 pub const CASE_RETENTION: BehaviorChange = BehaviorChange::since(23);
+
+/// A case can have a legal hold, since version 23 (07/E-8170).
+pub const LEGAL_HOLDS: BehaviorChange = BehaviorChange::since(23);

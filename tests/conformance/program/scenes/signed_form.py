@@ -31,5 +31,7 @@ async def main(claim: Claim) -> Claim:
     await asyncio.sleep(TIMER_SECONDS)
     if not await sign_off(claim):
         raise ValueError("the approval has arrived as a refusal")
-    claim = await amendment(claim.number) or claim
-    return await close_claim(claim)
+    amended = await amendment(claim.number)
+    closed = await close_claim(amended or claim)
+    claim = amended or claim  # only now, because no call may follow an event's change of a signed value (06/E-8112)
+    return closed

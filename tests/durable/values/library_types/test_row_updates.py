@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from littlehorse.client import RunFailed
 from tests.durable.values.library_types.saving_programs import session_at
 from tests.durable.values.library_types.seat_programs import SeatTable
 from tests.durable.values.modules import SECONDS, main_with, module_of, result_of, serving
@@ -79,11 +80,11 @@ return await stored(url)
 async def test_the_columns_of_a_task_with_a_masked_input_stay_behind(url: str, tmp_path: Path) -> None:
     body = """
 await lock(url, seat, SecretStr("1234"))
-status = seat.status
+status = "status" in vars(seat)
 await change(url, seat, "seat.status = 'free'")
 return [status, await stored(url)]
 """
-    assert await result_of(program(body, tmp_path), url) == ["free", ["free", {}, []]]
+    assert await result_of(program(body, tmp_path), url) == [False, ["free", {}, []]]
 
 
 async def test_the_placeholder_for_none_is_not_shown(url: str, tmp_path: Path) -> None:
@@ -110,4 +111,30 @@ async def main(url: str) -> list:
     pin = await issue(url, seat)
     return [seat.status]
 """
-    assert await result_of(module_of(HEADER + source, tmp_path).main, url) == ["free"]
+    with pytest.raises(RunFailed, match="DetachedInstanceError"):
+        await result_of(module_of(HEADER + source, tmp_path).main, url)
+
+
+WITHHOLDING = {
+    "masked input": 'await lock(url, seat, SecretStr("1234"))',
+    "large": """await change(url, seat, "seat.status = 'x' * 2_000_000")""",
+    "large, of a failure": """try: await change(url, seat, "seat.status = 'x' * 20_000", True)
+except ConnectionError: pass""",
+}
+
+
+@pytest.mark.parametrize("call", WITHHOLDING.values(), ids=WITHHOLDING)
+async def test_a_withheld_change_does_not_leave_the_old_value(call: str, url: str, tmp_path: Path) -> None:
+    body = f"{call}\nawait asyncio.sleep(0.01)\nassert (seat.id, seat.notes) == (1, dict())\nreturn seat.status"
+    with pytest.raises(RunFailed, match=r"DetachedInstanceError.*load the row in the task"):
+        await result_of(program(body, tmp_path), url)
+
+
+async def test_a_failure_with_many_rows_does_not_leave_their_old_values(url: str, tmp_path: Path) -> None:
+    body = """
+await change(url, seat, "seat.bids = [Bid(price=1) for _ in range(400)]")
+try: await change(url, seat, "for bid in seat.bids: bid.price = 2", True)
+except ConnectionError: pass
+return [len(seat.bids), sum("price" in vars(bid) for bid in seat.bids)]
+"""
+    assert await result_of(program(body, tmp_path), url) == [400, 0]

@@ -13,7 +13,7 @@ from pathlib import Path
 import grpc
 import pytest
 
-from littlehorse._server.storage import data_copy
+from littlehorse._server.backup.restore.single import restore
 from littlehorse.model import LHStatus, RunWfRequest, VariableId, WfRunId
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
 from tests import programs
@@ -108,7 +108,7 @@ def test_a_backup_of_any_server_starts_as_a_single_server(tmp_path: Path) -> Non
             for number in range(20):
                 stub.RunWf(RunWfRequest(wf_spec_name="nothing", id=f"run-{number}"))
         servers.call_admin(follower, "Backup", directory=str(tmp_path / "backup"))
-    data_copy.restore(tmp_path / "backup", tmp_path / "restored")
+    restore(tmp_path / "backup", tmp_path / "restored")
     alone = ServerProcess(tmp_path / "restored", "--dashboard", "off", "--health", "off")
     try:
         with grpc.insecure_channel(alone.start()) as channel:

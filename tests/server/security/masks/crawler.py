@@ -21,7 +21,7 @@ from tests.server.security.callers import ADMIN_SERVICE, SECONDS
 
 _NOT_FOR_READERS = re.compile(
     "Acknowledge|Apply|Assign|Cancel|Change|Claim|Close|Complete|Create|Delete|Edit|Erase|Migrate|Pause|Purge|Put|Rerun"
-    "|Rescue|Resume|Retry|Run|Save|Schedule|Set|Sign|Start|Stop|Test|Transfer"  # these change something
+    "|Lift|Place|Rescue|Resume|Retry|Run|Save|Schedule|Set|Sign|Start|Stop|Test|Transfer"  # these change something
     "|Backup|CopyForMember|Drain|Join|PieceOfCopy|RemoveServer|SplitShard"  # these move whole stores
     "|PollTask|ReadRows|RegisterTaskWorker|Report|StageRows|WatchTaskAttempt|WorkerSession"  # these are for workers
     "|Await"  # these wait, and then return what GetWfRun and GetWorkflowEvent do

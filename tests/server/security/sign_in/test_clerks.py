@@ -39,6 +39,7 @@ def test_a_clerk_can_call_nothing_else(office: Office) -> None:
     codes = {rpc: office.callers.code(clerk, rpc) for rpc in [*grants(), *admin]}
     passed = {rpc for rpc, code in codes.items() if code != "PERMISSION_DENIED"}
     own = ("GetCallerProfile", "SearchInbox", "GetInboxTask", "ChangeInboxTask")
+    own += ("GetPerson", "PutPerson", "ListCases", "RecordSignIn")  # they reach only the caller's own records
     assert passed == {"GetServerVersion", "Whoami", *(f"lhadmin.Admin/{name}" for name in own)}
 
 

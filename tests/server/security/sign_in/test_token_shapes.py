@@ -81,7 +81,9 @@ def test_entra_id_with_too_many_groups(overage: dict[str, Any]) -> None:
 def test_google() -> None:
     """The domain of a company is its one group; private accounts have none."""
     flags = "--oauth-user-claim", "email", "--oauth-groups-claims", "hd"
-    assert owner(GOOGLE, {}, *flags) == TokenOwner("ann@example.com", 0, ["example.com"], "", False)
+    assert owner(GOOGLE, {}, *flags) == TokenOwner(
+        "ann@example.com", 0, ["example.com"], "", False, email="ann@example.com"
+    )
     assert owner(GOOGLE, {"iss": "accounts.google.com", "email_verified": "true", "hd": None}, *flags).groups == []
     for verified in (False, "false", None):
         with pytest.raises(RpcError, match="has not verified its email"):
@@ -93,7 +95,9 @@ def test_auth0() -> None:
     flags = "--oauth-user-claim", "email", "--oauth-groups-claims", "https://example.com/roles,permissions"
     user = {"sub": "auth0|123456", "azp": "web", "email": "ann@example.com", "email_verified": True}
     claims = user | {"https://example.com/roles": ["warehouse"], "permissions": ["read:runs"]}
-    assert owner(AUTH0, claims, *flags) == TokenOwner("ann@example.com", 0, ["read:runs", "warehouse"], "", False)
+    assert owner(AUTH0, claims, *flags) == TokenOwner(
+        "ann@example.com", 0, ["read:runs", "warehouse"], "", False, email="ann@example.com"
+    )
     for profile in ({"azp": "worker", "gty": "client-credentials"}, {"client_id": "worker"}):
         assert owner(AUTH0, {"sub": "worker@clients"} | profile, *flags).name == "worker"
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import csv
 from dataclasses import dataclass
 from datetime import timedelta
@@ -43,6 +45,14 @@ async def trip() -> None:
 async def claim(receipt: File) -> None: ...
 
 
+@workflow
+async def pack(is_large: bool) -> None:
+    with contextlib.suppress(TimeoutError):
+        await asyncio.wait_for(receive("packed"), 60 if is_large else 1)
+    with contextlib.suppress(TimeoutError):
+        await asyncio.wait_for(receive("labelled"), 10)
+
+
 def test_a_table_has_numbers_and_the_visible_columns(pages: Pages, client: Client) -> None:
     deploy(buy)
     client.start(buy, Basket("ann@example.com", Decimal("201.93")), Decimal("-0.50"))
@@ -59,6 +69,31 @@ def test_a_list_that_is_filtered_by_value_has_its_total(pages: Pages, client: Cl
     )
     found = pages.view("runs", {"workflow": "buy", "var.basket.email": "User1@example.com "})
     assert (len(found["rows"]), found["total"], found["inOtherCase"]) == (50, 55, ["basket.email"])
+
+
+@pytest.mark.parametrize("typed", ["User5@example.com", "user5@example.com "])
+def test_lh_finds_what_the_list_finds(
+    pages: Pages, client: Client, capsys: pytest.CaptureFixture[str], typed: str
+) -> None:
+    """07/V-20: a word with a digit matches in another case too."""
+    deploy(buy)
+    run, other = (client.start(buy, Basket(f"user{it}@example.com", Decimal(1)), Decimal(1)) for it in (5, 6))
+    assert [row["id"] for row in pages.view("runs", {"workflow": "buy", "var.basket.email": typed})["rows"]] == [run.id]
+    assert main(["runs", "list", "buy", "--var", f"basket.email={typed}", "--output", "json"]) == 0
+    listed = capsys.readouterr().out
+    assert (run.id in listed, other.id in listed) == (True, False)
+
+
+def test_a_burst_decides_the_slowest_step(lh_server: Server, pages: Pages, client: Client) -> None:
+    """08/E-8240: its runs are most of all, although the others took up most of the period."""
+    with lh_server.workers(pack):
+        client.start_many(client.workflow(pack).prepare(True) for _ in range(150))
+        for _ in range(10):
+            lh_server.skip(seconds=100)
+            client.start_many(client.workflow(pack).prepare(False) for _ in range(3))
+        lh_server.skip(seconds=100)
+    steps = pages.view("steps", name="pack")
+    assert (steps["isSample"], round(steps["cards"][steps["slowest"]]["usual"] / 60_000)) == (True, 1)
 
 
 def test_deleted_runs_count_for_a_month(lh_server: Server, pages: Pages, client: Client) -> None:
@@ -111,7 +146,10 @@ def test_rights_have_the_words_of_lh(pages: Pages, capsys: pytest.CaptureFixture
     rights = [f"--acl={it}" for it in ("code", "requester:purchase", "user-task:write")]
     assert main(["principals", "put", "eve", *rights]) == 0
     [[granted]] = [it["rights"] for it in pages.view("access")["principals"] if it["name"] == "eve"]
+    assert main(["applications", "grant", "shop", "--on-call", "fay"]) == 0
+    [roles] = [it["rights"] for it in pages.view("access")["principals"] if it["name"] == "fay"]
     assert {"deploy the code of workflows", "start workflows named purchase as a requester"} < set(granted["may"])
+    assert "read, cancel and rescue the runs of the application shop" in roles[-1]["may"]
     capsys.readouterr()
     assert main(["principals", "get", "eve"]) == 0
     assert "; ".join(granted["may"]) in " ".join(capsys.readouterr().out.split())
@@ -119,7 +157,7 @@ def test_rights_have_the_words_of_lh(pages: Pages, capsys: pytest.CaptureFixture
 
 def test_a_missing_file_is_one_field(pages: Pages) -> None:
     deploy(claim)
-    with pytest.raises(RequestError, match=r"^“receipt” is needed\.$") as refused:
+    with pytest.raises(RequestError, match=r"^“Receipt” is needed\.$") as refused:
         pages.submit("RunWf", {"wfSpecName": "claim"})
     assert list(refused.value.fields) == ["receipt"]
 

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import threading
 from typing import Any
 
 import pytest
+from anyio.from_thread import start_blocking_portal
 
 from littlehorse._cli.main import main
+from littlehorse._runs import unserved_queues
 from littlehorse.client import Client
 from littlehorse.durable import Backoff, Limit, deploy, task, workflow
 from littlehorse.testing import Server, until
+from littlehorse.worker import Workers
 from tests.server.notifications.receiver import receiver
 from tests.support.driver import DEADLINE_SECONDS
 from tests.web.dashboard.figures.conftest import Pages
@@ -26,6 +30,17 @@ async def charge() -> None: ...
 async def refund() -> None: ...
 
 
+POST = Limit("post", starts="1/1h")
+
+
+@task(limits=POST)
+async def send_letter() -> None: ...
+
+
+@task(limits=POST)
+async def send_parcel() -> None: ...
+
+
 def call_bank(order: int) -> None:
     if outage:
         raise ConnectionError(f"the bank does not answer about order {order}")
@@ -39,6 +54,15 @@ async def debit(order: int) -> None:
 @task(retries=3, backoff=Backoff(3600))
 async def credit(order: int) -> None:
     call_bank(order)
+
+
+has_begun, may_end = threading.Event(), threading.Event()
+
+
+@task
+def audit() -> None:
+    has_begun.set()
+    may_end.wait(DEADLINE_SECONDS)
 
 
 @workflow
@@ -105,3 +129,79 @@ def test_one_outage_is_one_cause(lh_server: Server, pages: Pages, client: Client
         assert {run.wait(DEADLINE_SECONDS) for run in runs} == {"COMPLETED"}
         begin_outage()
         assert [it["acknowledged"] for it in pages.view("now")["failing"]] == [None]
+
+
+def unserved(pages: Pages) -> list[str]:
+    """Returns the queues that both pages show without a worker."""
+    names = [it["name"] for it in pages.view("tasks")["queues"] if it["isUnserved"]]
+    assert [it["name"] for it in pages.view("now")["queues"]] == names
+    return names
+
+
+def test_a_worker_that_is_gone_is_missed_after_15_seconds(lh_server: Server, pages: Pages, client: Client) -> None:
+    """08/E-8283: although the server still lists it."""
+    with lh_server.workers(charge):
+        client.run_task(charge).wait(DEADLINE_SECONDS)
+    client.run_task(charge)
+    assert unserved(pages) == []
+    lh_server.skip(seconds=15)
+    assert unserved(pages) == ["charge"]
+    assert [len(it["workers"]) for it in pages.view("now")["queues"]] == [1]
+
+
+def test_the_notification_names_the_queues_of_the_pages(lh_server: Server, pages: Pages, client: Client) -> None:
+    """08/E-8283: a minute later. A task that waits for a shared limit is not among them."""
+    deploy(charge)
+    with lh_server.workers(send_letter, send_parcel), receiver() as (url, messages), receiver() as (other_url, _):
+        client.run_task(send_letter).wait(DEADLINE_SECONDS)
+        client.run_task(send_parcel)
+        lh_server.skip(seconds=15)
+        client.run_task(charge)
+        assert unserved(pages) == ["charge"]
+        # A search writes the task to the store. The minute begins only when the notifier finds it there.
+        assert main(["tasks", "search", "charge"]) == 0
+        assert main(["notifications", "put", "on-call", url]) == 0
+        until(lambda: messages, seconds=DEADLINE_SECONDS)
+        lh_server.skip(seconds=60)
+        # A new channel begins the next search at once.
+        assert main(["notifications", "put", "other", other_url]) == 0
+        until(lambda: messages[1:], seconds=DEADLINE_SECONDS)
+        titles = [[problem["title"] for problem in message["problems"]] for message in messages]
+        assert titles == [[], ["No worker takes the tasks of charge"]]
+        assert "has waited for 1 min" in messages[1]["text"]
+
+
+def test_a_busy_worker_is_not_missed(pages: Pages, client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    """08/E-8283: however long the other tasks have waited."""
+    monkeypatch.setattr(unserved_queues, "UNSERVED_MS", 0)
+    deploy(audit)
+    with start_blocking_portal() as portal, portal.wrap_async_context_manager(Workers([audit], concurrency=1)):
+        client.run_task(audit)
+        assert has_begun.wait(DEADLINE_SECONDS)
+        for _ in range(5):
+            client.run_task(audit)
+        try:
+            assert (list(queues(pages)), unserved(pages)) == (["audit"], [])
+        finally:
+            may_end.set()
+
+
+@pytest.mark.slow
+def test_the_next_outage_is_notified_again(lh_server: Server, pages: Pages, client: Client) -> None:
+    """07/E-7902: after its cause was acknowledged, and all its runs were repaired."""
+    with lh_server.workers(transfer), receiver() as (url, messages), receiver() as (other_url, _):
+        for count, channel in enumerate([("on-call", url), ("other", other_url)], 1):
+            outage[:] = ["down"]
+            run = client.start(transfer, count, retries=0)
+            assert run.wait(DEADLINE_SECONDS) == "ERROR"
+            [cause] = pages.view("now")["failures"]
+            # A new channel begins the next search at once.
+            assert main(["notifications", "put", *channel]) == 0
+            until(lambda count=count: sum(bool(it["problems"]) for it in messages) == count, seconds=DEADLINE_SECONDS)
+            named = {"step": cause["step"], "failure_name": cause["failure"], "cause": cause["cause"]}
+            pages.press("AcknowledgeCause", wf_spec="transfer", status="ERROR", **named)
+            assert pages.view("now")["failures"] == []
+            outage.clear()
+            run.rescue()
+            assert run.wait(DEADLINE_SECONDS) == "COMPLETED"
+            lh_server.skip(hours=1)

@@ -7,7 +7,8 @@ from typing import Any
 
 import pytest
 
-from littlehorse.client import Client
+from littlehorse._web.dashboard.response import RequestError
+from littlehorse.client import Client, Conflict
 from littlehorse.durable import task, workflow
 from littlehorse.testing import Server, until
 from tests.support.driver import DEADLINE_SECONDS
@@ -30,11 +31,31 @@ async def order(customer: str, parts: int = 1) -> float:
     return 1 / parts
 
 
+@task(retries=0)
+async def quote() -> int:
+    raise ConnectionError("no quote")
+
+
+@workflow
+async def offer(way: str) -> int:
+    if way == "raises":
+        raise ValueError("no such way")
+    try:
+        price = await quote()
+    except ConnectionError as error:
+        if way == "wraps":
+            raise RuntimeError("no offer") from error
+        if way == "passes on":
+            raise
+        price = 0
+    return 1 // price
+
+
 @pytest.fixture(autouse=True)
 def workers(lh_server: Server) -> Iterator[None]:
     bills.clear()
     outage.clear()
-    with lh_server.workers(order):
+    with lh_server.workers(order, offer):
         yield
 
 
@@ -89,3 +110,38 @@ def test_a_repair_names_its_cause_in_words(pages: Pages, client: Client) -> None
     selection = {"workflow": "order", "status": "ERROR", "cause": cause["causeId"]}
     repair = ended(pages, pages.press("CreateRepair", does="rescue", filter=selection)["id"])
     assert (repair["good"], repair["cause"]) == (1, "ConnectionError")
+
+
+@pytest.mark.parametrize("way", ["divides", "raises", "catches", "needs the result"])
+def test_an_error_in_the_code_cannot_be_skipped(pages: Pages, client: Client, way: str) -> None:
+    """03/E-8280: the code would only raise it again."""
+    if way == "divides":
+        run = client.start(order, "ann", parts=0)
+    else:
+        run = client.start(offer, "passes on" if way == "needs the result" else way)
+    assert run.wait(DEADLINE_SECONDS) == "ERROR"
+    if way == "needs the result":
+        run.rescue(skip=True)
+        assert run.wait(DEADLINE_SECONDS) == "ERROR"
+    assert not pages.view("run", id=run.id)["rescue"]["canSkip"]
+    with pytest.raises(RequestError, match="in the workflow's own code"):
+        pages.press("RescueThreadRun", wfRunId={"id": run.id}, skipsOrigin=True)
+    with pytest.raises(Conflict, match="in the workflow's own code"):
+        run.rescue(skip="own")
+
+
+@pytest.mark.parametrize("way", ["passes on", "wraps"])
+def test_a_step_behind_an_error_can_be_skipped(pages: Pages, client: Client, way: str) -> None:
+    """03/E-8280: also if the code has raised another exception in its place."""
+    run = client.start(offer, way)
+    assert run.wait(DEADLINE_SECONDS) == "ERROR"
+    assert pages.view("run", id=run.id)["rescue"]["canSkip"]
+
+
+def test_a_repair_offers_a_skip_only_if_a_run_has_a_step_for_it(pages: Pages, client: Client) -> None:
+    """03/E-8280"""
+    offered = []
+    for way in ("raises", "passes on", "raises"):
+        client.start(offer, way).wait(DEADLINE_SECONDS)
+        offered.append(not pages.view("repair-plan", workflow="offer", status="ERROR")["hasNothingToSkip"])
+    assert offered == [False, True, True]

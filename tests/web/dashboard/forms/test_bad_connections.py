@@ -184,6 +184,7 @@ def test_two_people_hand_in_what_they_see(open_page: OpenPage, client: Client, s
         clerk.press("Hand over")
         clerk.page.get_by_label("Colleague").fill(colleague)
         clerk.press("Hand it over")
+        clerk.press(f"Hand it to {colleague} anyway")  # the group is new, so nobody has answered one of its tasks
         clerk.page.get_by_text("You have handed it to").wait_for()
         clerks[colleague].page.evaluate("dispatchEvent(new Event('online'))")  # refreshes the page's views
         clerks[colleague].page.get_by_text(f"{holder} has handed this task to you.").wait_for()

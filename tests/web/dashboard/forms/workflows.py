@@ -7,7 +7,7 @@ from decimal import Decimal
 from enum import Enum
 from typing import Annotated, Literal
 
-from pydantic import BaseModel, Field, model_validator
+from pydantic import BaseModel, Field, field_validator, model_validator
 
 from littlehorse.durable import ask, receive, task, workflow
 
@@ -178,4 +178,29 @@ async def visit() -> str:
     return (await ask(Visit, group="visitors")).day.isoformat()
 
 
-ALL = [ship, amend, review, release, sign, remind, visit, count_delivery, approve_twice, await_both]
+class Position(BaseModel):
+    """An item with a rule that no schema has."""
+
+    unit_price: int
+
+    @field_validator("unit_price")
+    @classmethod
+    def _is_round(cls, price: int) -> int:
+        if price % 5:
+            raise ValueError("round it to 5 cents; the till has no others")
+        return price
+
+
+class Offer(BaseModel):
+    """A form with such items."""
+
+    positions: list[Position]
+
+
+@workflow
+async def buy(needed_by: date, position: Position) -> list[int]:
+    offer = await ask(Offer, group="buyers", prefill={"positions": [position, position]})
+    return [each.unit_price for each in offer.positions]
+
+
+ALL = [ship, amend, review, release, sign, remind, visit, count_delivery, approve_twice, await_both, buy]

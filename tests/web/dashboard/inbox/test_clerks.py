@@ -18,7 +18,8 @@ def test_a_clerk_sees_only_the_inbox_and_finishes_a_task_without_a_claim(team: T
     page = team.open(address="#/servers")
     page.get_by_text("1 task", exact=True).wait_for()
     assert page.url.endswith("#/inbox")
-    assert all("#/inbox" in link.get_attribute("href") for link in page.locator("a").all())
+    pages = {link.get_attribute("href").partition("?")[0] for link in page.locator("a").all()}
+    assert pages == {"#/inbox", "#/personal"}
     page.get_by_role("link", name=re.compile("Acme")).click()
     page.get_by_label("Note", exact=True).wait_for()
     assert not re.search("run|workflow|thread|json", page.locator("#app").text_content(), re.IGNORECASE)

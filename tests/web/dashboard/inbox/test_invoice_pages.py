@@ -106,6 +106,7 @@ def test_a_colleague_sees_the_first_signature_and_the_changed_amount(company: Co
     press(bob, "Hand over")
     bob.get_by_label("Colleague").fill("cem")
     bob.get_by_label("Colleague").press("Enter")
+    press(bob, "Hand it to cem anyway")  # cem has answered nothing yet
     bob.get_by_text("You have handed it to cem.").wait_for()
     cem = visit(company.clerk("cem", legal), task)
     cem.get_by_text("bob has handed this task to you.").wait_for()

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from littlehorse.model import DONE, CancelUserTaskRunRequest, UserTaskRunId
+from tests.server.security.callers import ADMIN, acls
 from tests.support.driver import eventually
 from tests.web.dashboard.inbox.office import Team, finish, link_to
 
@@ -128,3 +129,20 @@ def test_a_tab_does_not_act_for_the_login_of_another_tab(team: Team) -> None:
     page.goto(f"{team.office.url}{link_to(task)}")
     assert page.get_by_label("Note", exact=True).input_value() == ""
     assert team.office.call("GetUserTaskRun", task).status != DONE
+
+
+def test_the_next_supervisor_answers_under_the_own_name(team: Team) -> None:
+    """Although the previous one in this browser has opened the inbox of somebody else."""
+    team.office.callers.put(ADMIN, f"group:{team.group}", acls(("ACL_USER_TASK", "ALL_ACTIONS")))
+    task = team.add_task("Acme")
+    page = team.open(address="#/inbox")
+    page.locator("main").get_by_role("button", name=team.user("ann")).click()
+    page.get_by_label("Your name").fill("fay")
+    page.get_by_role("button", name="Show my tasks").click()
+    page.get_by_role("button", name="fay").wait_for()
+    page.get_by_role("button", name="Log out").click()
+    team.log_in(page, "bob")
+    page.goto(f"{team.office.url}{link_to(task)}")
+    finish(page, "checked")
+    assert note_of(team, task) == "checked"
+    assert team.office.call("GetUserTaskRun", task).user_id == team.user("bob")

@@ -125,7 +125,7 @@ def test_a_refused_answer_returns_to_its_author_with_the_reason(company: Company
     [card], [refused] = ann.tasks("mine", run.id), ann.tasks("done", run.id)
     assert (card["refusedAuthor"], card["hint"], refused["repeatedAs"]) == ("ann", "Enter it", fields_of(again)["task"])
     form = ann.open(again).json
-    assert form["reason"].endswith("more than 5,000 euros need an order number")
+    assert form["reason"] == "More than 5,000 euros need an order number."
     assert form["markdown"] == [{"tag": "p", "parts": ["Enter ", {"tag": "strong", "parts": ["it"]}]}]
     assert ann.change(again, "RELEASE").status == 200
     assert bob.answer(again, {"euros": "8000"}).status == 200
@@ -172,3 +172,14 @@ def test_cards_have_the_notes_and_the_first_values_of_their_forms(company: Compa
     assert sorted((card["hint"], card["resultTexts"]) for card in ann.tasks("open", run.id)) == [
         ("", ["Acme"]), ("", ["Bolt"]), ("", ["Bolt"]), ("Check D-1", []), ("Check D-2", []),
     ]  # fmt: skip
+
+
+def test_a_clerk_learns_only_the_colleagues_of_the_own_group(company: Company) -> None:
+    """06/E-8282"""
+    group = new_group()
+    ann, eve = company.clerk("ann", group), company.clerk("eve", new_group())
+    run = company.client.start(approve, "R-9", 900, group, group, PDF)
+    assert company.clerk("will", group).answer(open_form(run, group), YES).status == 200
+    task = fields_of(open_form(run, group))
+    assert [ann.get("view/colleague", **task, name=it).json["known"] for it in ("WILL", "eve")] == ["will", ""]
+    assert eve.get("view/colleague", **task, name="will").status == 403

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from datetime import date, timedelta
 from typing import Any
 
 from tests.server.notifications.receiver import endpoint
@@ -27,7 +28,7 @@ def test_a_channel_is_set_up_on_the_page(open_page: Callable[..., Any]) -> None:
         card = page.get_by_role("listitem").filter(has_text="on-call")
         card.get_by_text(re.compile(r"\d+ messages?, the last")).wait_for()
         card.get_by_text(
-            "a new cause of failures, tasks that no worker takes, "
+            "a new cause of failures, tasks that no worker takes, a form that nobody can answer, "
             "a schedule that has not started a run, a full disk or a silent server"
         ).wait_for()
         assert page.url.partition("#")[0] in chat.messages[0]["text"]
@@ -45,3 +46,23 @@ def test_a_channel_is_set_up_on_the_page(open_page: Callable[..., Any]) -> None:
         card.get_by_role("button", name="Delete").click()
         card.get_by_role("button", name="Delete").click()
         card.wait_for(state="detached")
+
+
+def test_an_admin_gives_an_address_and_a_deputy(open_page: Callable[..., Any]) -> None:
+    """06/E-9101, E-9102: for a person who has never signed in."""
+    page = open_page("notifications")
+    page.get_by_role("link", name="People and their addresses").click()
+    page.get_by_label("The name of a person").fill("on-holiday")
+    page.get_by_role("button", name="Give an address or a deputy").click()
+    page.get_by_label("Address").fill("holiday@example.com")
+    page.get_by_label("A daily summary").check()
+    page.get_by_role("button", name="Save", exact=True).click()
+    page.get_by_text("Saved.").wait_for()
+    page.get_by_label("Last day").fill(str(date.today() + timedelta(days=30)))
+    page.get_by_label("Deputy").fill("stand-in")
+    page.get_by_role("button", name="Save the absence").click()
+    page.get_by_text("with stand-in as the deputy").wait_for()
+    page.get_by_role("button", name="End the absence").click()
+    page.get_by_text("with stand-in as the deputy").wait_for(state="detached")
+    page.go_back()
+    page.get_by_text("holiday@example.com. Messages: a daily summary.").wait_for()

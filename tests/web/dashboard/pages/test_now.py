@@ -7,9 +7,13 @@ from typing import Any
 
 import pytest
 
-from littlehorse._connection.admin.admin_pb2 import CountWfRunsRequest
+from littlehorse._connection.admin.admin_pb2 import CallerProfile, CountWfRunsRequest
 from littlehorse._connection.admin.client import calls_on
 from littlehorse._connection.rpc_table import RPC
+from littlehorse._web.dashboard.permitted import closed_actions
+from littlehorse._web.dashboard.server_client import ServerClient
+from littlehorse._web.dashboard.views import inbox, overview
+from littlehorse._web.dashboard.views.tasks import failing_tasks
 from littlehorse.model import ERROR, EXCEPTION, DeleteWfRunRequest, RescueThreadRunRequest
 from littlehorse.workflow import WorkflowThread
 from tests.support.driver import DEADLINE_SECONDS, Client, eventually
@@ -69,16 +73,17 @@ def test_exceptions_of_a_workflow_are_no_incident(browser: Browser, shop: Client
     assert name not in {cause["workflow"] for cause in now["failures"]}
 
 
-def test_an_acknowledgement_ends_with_its_outage(browser: Browser, shop: Client) -> None:
-    """07/E-7902"""
+@pytest.mark.parametrize("is_repaired", [True, False])
+def test_an_acknowledgement_ends_with_its_outage(browser: Browser, shop: Client, is_repaired: bool) -> None:
+    """07/E-7902, 08/E-8270: also if nobody repairs the runs that it has failed."""
     is_down = [True]
 
     async def charge() -> None:
         if is_down[0]:
             raise ConnectionError("the bank is down")
 
-    task = shop.work("outages", charge)
-    name = shop.deploy("outages", lambda thread: thread.execute(task) and None)
+    task = shop.work(f"outages-{is_repaired:d}", charge)
+    name = shop.deploy(f"outages-{is_repaired:d}", lambda thread: thread.execute(task) and None)
     runs = [shop.run(name, ERROR)]
     eventually(lambda: causes(browser, name), "the failure is listed")
     call = calls_on(shop.config.channel(), DEADLINE_SECONDS)
@@ -87,15 +92,69 @@ def test_an_acknowledgement_ends_with_its_outage(browser: Browser, shop: Client)
         it: getattr(counted, it) for it in ("step", "failure_name", "cause")
     }
     assert browser.change("AcknowledgeCause", request).status == 200
+    assert [it["hasFailedSince"] for it in causes(browser, name, "known").values()] == [False]
     runs.append(shop.run(name, ERROR))
+    assert [it["hasFailedSince"] for it in causes(browser, name, "known").values()] == [True]
+    assert browser.view("now")["needsPerson"]
     assert ([it["count"] for it in causes(browser, name, "known").values()], numbers(browser, name)) == ([2], {})
     is_down[0] = False
-    for run in runs:
+    for run in runs if is_repaired else ():
         shop.stub.RescueThreadRun(RescueThreadRunRequest(wf_run_id=run.id))
         shop.wait(run)
+    if not is_repaired:
+        shop.run(name)
+    assert not numbers(browser, name)
     is_down[0] = True
     shop.run(name, ERROR)
-    assert (causes(browser, name, "known"), list(numbers(browser, name).values())) == ({}, [1])
+    assert (causes(browser, name, "known"), list(numbers(browser, name).values())) == ({}, [1 if is_repaired else 3])
+
+
+def test_a_run_that_fails_while_the_page_is_read_is_not_old(
+    browser: Browser, shop: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def fail() -> None:
+        raise ValueError("just now")
+
+    task = shop.work("meanwhile", fail)
+    name = shop.deploy("meanwhile", lambda thread: thread.execute(task) and None)
+    call = calls_on(shop.config.channel(), DEADLINE_SECONDS)
+
+    def read_after_a_failure(client: ServerClient) -> Any:
+        shop.run(name, ERROR)
+        request = CountWfRunsRequest(wf_spec=name)
+        eventually(lambda: any("ERROR" in it.runs for it in call(RPC.CountWfRuns, request).counts), "it is counted")
+        return failing_tasks(client)
+
+    monkeypatch.setattr(overview, "failing_tasks", read_after_a_failure)
+    assert browser.view("now")["failedEarlier"] == 0
+    assert call(RPC.CountWfRuns, CountWfRunsRequest(wf_spec=name)).counts
+
+
+def test_a_reader_is_offered_no_change(
+    open_page: Callable[..., Any], shop: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """08/E-6214"""
+
+    async def fail() -> None:
+        raise ValueError("for reading only")
+
+    task = shop.work("audited", fail)
+    name = shop.deploy("audited", lambda thread: thread.execute(task) and None)
+    run = shop.run(name, ERROR)
+    buttons = {
+        "now": ["Acknowledge"],
+        f"run?id={run.id.id}": ["Rescue the run", "Cancel the run", "Place a legal hold"],
+        f"workflow?name={name}": ["Start"],
+    }
+    pages = {address: open_page(address) for address in buttons}
+    offered = [pages[at].get_by_role("button", name=it, exact=True).first for at in buttons for it in buttons[at]]
+    for button in offered:
+        button.wait_for()
+    monkeypatch.setattr(inbox, "closed_actions", lambda _profile, _acls: closed_actions(CallerProfile(), []))
+    for page in pages.values():
+        page.evaluate("() => document.dispatchEvent(new Event('visibilitychange'))")  # reads the profile again
+    for button in offered:
+        button.wait_for(state="detached")
 
 
 @pytest.mark.slow

@@ -62,6 +62,22 @@ def test_the_outage_is_noticed_and_each_order_is_paid_once(lh_server: Server, pa
     assert (sorted(bank.paid), set(bank.attempts.values())) == (list(ORDERS), {2})
 
 
+def test_a_young_outage_is_not_called_fine(lh_server: Server, page: Any) -> None:
+    """04/E-4803, 08/E-8270: from the first failed attempt on."""
+    bank.refused.add(1)
+    with Client() as client:
+        run = client.start(payment, 1)
+        skip(lh_server, 0)
+        assert pending_charges(client) == 1
+        page.goto("#/now")
+        assert page.locator("main h1").inner_text() == "charge is being retried"
+        bank.refused.clear()
+        run.retry_now()
+        assert run.wait(SECONDS) == "COMPLETED"
+        page.reload()
+        page.get_by_role("heading", name="Everything is fine").wait_for()
+
+
 def test_a_parent_says_what_its_child_waits_for(lh_server: Server, page: Any) -> None:
     """08/E-4840."""
     bank.refused.add(1)

@@ -258,6 +258,6 @@ def test_a_completed_run_has_not_ended_with_an_exception(served: Dashboard) -> N
 def test_the_same_input_is_that_of_the_start(page: Any, served: Dashboard) -> None:
     """Although the workflow has changed it since. The form names the inputs that it cannot copy."""
     show(page, served, "workflow?name=stay&like=stay")
-    page.get_by_text("so they were not copied: pin.").wait_for()
+    page.get_by_text("so they were not copied: Pin.").wait_for()
     assert page.get_by_label("nights").input_value() == "10"
     assert "4711" not in page.content()

@@ -126,3 +126,19 @@ def test_children_of_an_unreadable_parent_have_their_own_lines(
     monkeypatch.setattr(f"{view}.row", lambda *_: None)
     page = open_page(f"runs?since={run.start_time.ToMilliseconds()}")
     eventually(lambda: page.locator("tbody tr", has_text="completed").count() == 4, "each child has its status")
+
+
+def test_addresses_take_the_room_of_an_empty_column(open_page: Callable[..., Any], shop: Client) -> None:
+    """Completed runs have no details."""
+
+    def entrypoint(thread: WorkflowThread) -> None:
+        for name in ("customer", "seller"):
+            thread.declare_str(name).required().searchable()
+
+    name = shop.deploy("addressed", entrypoint)
+    addresses = {it: f"maximiliane.{it}@purchasing.example.com" for it in ("customer", "seller")}
+    shop.run(name, **addresses)
+    rows = open_page(f"runs?workflow={name}", viewport={"width": 1440, "height": 800}).locator("table.runs")
+    for address in addresses.values():
+        shown = rows.get_by_text(address).locator("visible=true")
+        assert shown.evaluate("it => it.scrollWidth <= it.clientWidth && it.clientWidth > 0"), address

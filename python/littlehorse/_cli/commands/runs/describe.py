@@ -16,10 +16,12 @@ from littlehorse._cli.display.wait_reasons import reasons
 from littlehorse._cli.input.values import parse_wf_run_id, time_text, value_text
 from littlehorse._connection.admin.admin_pb2 import InboxTask, WfRunHistory
 from littlehorse._connection.admin.scheduled_time import origin_text
-from littlehorse._connection.reads import ABSENT_CODES, find
+from littlehorse._connection.reads import ABSENT_CODES, UNIMPLEMENTED, find, ignoring
 from littlehorse._connection.rpc_table import RPC
+from littlehorse._definitions.missing_results import MissingResult
 from littlehorse._definitions.spec_extensions import ACTIVATION_NODE
 from littlehorse._operations.correct.effects import describe_tasks
+from littlehorse._operations.holds import list_holds
 from littlehorse._runs.calls.build import call_tree
 from littlehorse._runs.calls.log import run_log
 from littlehorse._runs.calls.records import RunRecords
@@ -35,7 +37,8 @@ from littlehorse._runs.story.checkpoints import fetch_checkpoints
 from littlehorse._runs.story.failure_trace import failure_traceback
 from littlehorse._runs.story.inputs import RunInputs, fetch_inputs
 from littlehorse._runs.story.outcome import root_failure
-from littlehorse._text.run_ids import run_name
+from littlehorse._runs.story.run_data import fetch_missing_result
+from littlehorse._text.run_ids import run_id_of, run_name
 from littlehorse._values.readers.durations import duration_text
 from littlehorse._values.readers.timestamps import from_milliseconds
 from littlehorse.client.catalog.signature_export import answer_texts
@@ -92,10 +95,27 @@ def describe_wf_run(connection: Connection, arguments: argparse.Namespace) -> Co
         notes: list[str] = []
     else:
         steps, notes = _threads(data, story, has_all_steps=arguments.all)
-    notes = _notes(story, history, [*notes, data.omissions] if data.forbidden else notes)
+    missing = _missing_result(connection, story)
+    notes = _notes(story, history, [*notes, data.omissions] if data.forbidden else notes, missing)
+    notes += _holds(connection, story)
     signatures = _signatures(story, read_run_signatures(connection.call, data.user_tasks, history))
     blocks: list[Block] = [head, *source, *steps, *_corrections(history), *signatures]
     return CommandResult(_messages(data), blocks, "\n".join(notes))
+
+
+def _missing_result(connection: Connection, story: Story) -> MissingResult | None:
+    """Returns the result of a skipped step for lack of which the run has failed, or one of its descendants."""
+    if story.status == "ERROR" and (origin := story.outcome.original.run):
+        with ignoring(*ABSENT_CODES):
+            return fetch_missing_result(connection.call, run_id_of(origin))
+    return None
+
+
+def _holds(connection: Connection, story: Story) -> list[str]:
+    with ignoring(*ABSENT_CODES, UNIMPLEMENTED):
+        placed = (hold.placed for hold in list_holds(connection.call, story.id) if not hold.HasField("lifted"))
+        return [f"{it.principal} has placed a legal hold on its case: {one_line(it.reason)}" for it in placed]
+    return []
 
 
 def _in_python(value: VariableValue) -> str:
@@ -143,7 +163,7 @@ def _threads(data: RunData, story: Story, *, has_all_steps: bool) -> tuple[list[
     return blocks, notes
 
 
-def _notes(story: Story, history: WfRunHistory, about_steps: list[str]) -> list[str]:
+def _notes(story: Story, history: WfRunHistory, about_steps: list[str], missing: MissingResult | None) -> list[str]:
     """Returns the sentences at the end."""
     notes = list(about_steps)
     if history.HasField("origin"):
@@ -160,7 +180,14 @@ def _notes(story: Story, history: WfRunHistory, about_steps: list[str]) -> list[
     if history.trace_id:
         notes.append(f"Trace: {history.trace_url or history.trace_id}")
     has_failed = story.status == "ERROR"
-    advice = repair_advice(run_name(story.id), history, has_failed=has_failed, is_python=story.program is not None)
+    advice = repair_advice(
+        run_name(story.id),
+        history,
+        has_failed=has_failed,
+        is_python=story.program is not None,
+        is_of_cleanup=story.outcome.is_of_cleanup,
+        missing=missing,
+    )
     if advice:
         notes.append(advice)
     if history.key and not history.HasField("origin"):

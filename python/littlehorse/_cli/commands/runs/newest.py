@@ -175,7 +175,8 @@ def _fetch(
                 _warn_of_leniency(lenient)
                 return rows, place
     except RequestError as error:
-        raise CliError(str(error).replace("before is", "--before is")) from error
+        is_of_place = error.reason == "no place"
+        raise CliError("--before is not a position in this list." if is_of_place else str(error)) from error
     finally:
         client.close()
 

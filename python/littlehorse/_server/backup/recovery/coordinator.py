@@ -19,6 +19,7 @@ interrupted recovery can be repeated.
 from __future__ import annotations
 
 import math
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -64,9 +65,16 @@ class Coordinator:
     """Executes the requests of `lh cluster recover-shards`: `step` is the work of a `JobThread`."""
 
     def __init__(
-        self, stores: ShardStores, engine: Engine, definitions: Definitions, cluster: Membership, calls: Conversations
+        self,
+        stores: ShardStores,
+        engine: Engine,
+        definitions: Definitions,
+        cluster: Membership,
+        calls: Conversations,
+        on_recovered: Callable[[], None],
     ) -> None:
-        """Drops a request that an earlier process has not taken."""
+        """Drops a request that an earlier process has not taken. `on_recovered` is called when shards have started."""
+        self._on_recovered = on_recovered
         self._stores = stores
         self._engine = engine
         self._definitions = definitions
@@ -120,6 +128,7 @@ class Coordinator:
                 self._repair(ask, chosen, repairs, renewed)
                 has_parked = any(message.target not in links for shard in renewed for message in links[shard].messages)
                 self._commit(ask, survey, chosen, resends_table=has_parked)
+                self._on_recovered()
             return preview
 
     def _survey(self, ask: Ask, servers: set[int]) -> Survey:

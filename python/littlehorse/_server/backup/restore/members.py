@@ -9,6 +9,7 @@ from tempfile import TemporaryDirectory
 
 from littlehorse._server import engine
 from littlehorse._server.backup.bucket import SCHEME
+from littlehorse._server.backup.erasures import places
 from littlehorse._server.backup.restore import plan as plan_file
 from littlehorse._server.backup.restore.cut import approach, find_cut
 from littlehorse._server.backup.restore.plan import PlannedShard, RestorePlan
@@ -129,6 +130,7 @@ def restore_member(backup: str, path: Path, server: int, data_dir: Path) -> tupl
                 server=server,
                 run_shards=len(plan.shards) - 1,
             )
+            places.hand_to_restored(backup, unfinished)
             return plan, data_copy.size_of(unfinished)
 
 

@@ -17,10 +17,12 @@ from pathlib import Path, PurePosixPath
 
 from littlehorse._server.errors import CopyError
 from littlehorse._server.storage.stored_state import Changes, decode_changes, encode_changes
+from littlehorse.shard import keyring
 from littlehorse.shard.durable import sync, sync_file
 
 FORMAT = 1
 _DESCRIPTION = "plan.json"
+_ENCRYPTED = ".encrypted"
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +64,10 @@ def write_plan(path: Path, plan: RestorePlan, log: Path, changes: Mapping[int, C
                 for segment in log.iterdir():
                     content.write(segment, f"log/{segment.name}")
                 for shard, of_shard in changes.items():
-                    content.writestr(f"changes/{shard}", encode_changes(of_shard))
+                    name, encoded = f"changes/{shard}", encode_changes(of_shard)
+                    if keyring.current_id():
+                        name, encoded = name + _ENCRYPTED, keyring.encrypt(name.encode(), encoded)
+                    content.writestr(name, encoded)
             file.flush()
             sync_file(file.fileno())
         except BaseException:
@@ -83,7 +88,10 @@ def read_plan(path: Path) -> RestorePlan:
 def read_changes(path: Path, shard: int) -> Changes:
     """Returns the last changes of a shard."""
     with _opened(path) as content:
-        return decode_changes(content.read(f"changes/{shard}"))
+        name = f"changes/{shard}"
+        if name + _ENCRYPTED in content.namelist():
+            return decode_changes(keyring.decrypt(name.encode(), content.read(name + _ENCRYPTED), path))
+        return decode_changes(content.read(name))
 
 
 def extract_log(path: Path, log: Path) -> None:

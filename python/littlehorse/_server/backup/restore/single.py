@@ -9,6 +9,7 @@ from pathlib import Path
 
 from littlehorse._server.backup import bucket_copy
 from littlehorse._server.backup.bucket import SCHEME
+from littlehorse._server.backup.erasures import places
 from littlehorse._server.backup.repository import find_backup
 from littlehorse._server.backup.restore.origins import find_origin
 from littlehorse._server.backup.restore.replay import Replay
@@ -25,18 +26,26 @@ def restore(backup: Path | str, data_dir: Path, until_ms: int | None = None) -> 
 
     Returns the address of the backup, and the bytes. Raises CopyError, and leaves no files then.
     """
+    with data_copy.as_copy_errors(), data_copy.new_data_dir(data_dir, owner_of(backup, data_dir)) as unfinished:
+        address = _fill(backup, unfinished, until_ms)
+        places.hand_to_restored(address, unfinished)
+        return address, data_copy.size_of(unfinished)
+
+
+def _fill(backup: Path | str, unfinished: Path, until_ms: int | None) -> str:
+    """Writes the stores, the log and the identity. Returns the address of the backup."""
     is_bucket = str(backup).startswith(SCHEME)
     if until_ms is None and is_bucket and backup_pieces.INDEX not in find_backup(str(backup))[1].files:
-        return bucket_copy.restore(str(backup), data_dir)
+        return bucket_copy.fill_from_backup(str(backup), unfinished)
     if until_ms is None and not is_bucket and not Path(backup, backup_pieces.INDEX).exists():
-        return str(backup), data_copy.restore(Path(backup), data_dir)
-    with data_copy.as_copy_errors(), data_copy.new_data_dir(data_dir, owner_of(backup, data_dir)) as unfinished:
-        with replay_of(backup, until_ms, unfinished) as replay:
-            origin = replay.origin
-            with replay.fetched({shard: unfinished / store_folder(shard) for shard in origin.shards}) as stores:
-                replay.apply(stores, origin.until_ms, unfinished)
-                require_all_shards(load_applied(stores[METADATA_SHARD]), origin.run_shards)
-        return origin.address, data_copy.size_of(unfinished)
+        data_copy.fill_from_backup(Path(backup), unfinished)
+        return str(backup)
+    with replay_of(backup, until_ms, unfinished) as replay:
+        origin = replay.origin
+        with replay.fetched({shard: unfinished / store_folder(shard) for shard in origin.shards}) as stores:
+            replay.apply(stores, origin.until_ms, unfinished)
+            require_all_shards(load_applied(stores[METADATA_SHARD]), origin.run_shards)
+    return origin.address
 
 
 def owner_of(backup: Path | str, data_dir: Path) -> Path:

@@ -16,6 +16,7 @@ from littlehorse._server import engine
 from littlehorse._server.cluster.transfer.copy_client import CopySource, fetch
 from littlehorse._server.errors import StartError
 from littlehorse._server.storage.data_dir import DATA_PARTS, JOINING, SETTING_ASIDE, is_bystander
+from littlehorse._server.storage.key_source import require_keys
 from littlehorse.shard.durable import sync
 
 logger = logger_of(__name__)
@@ -71,6 +72,7 @@ def join(data_dir: Path, request: JoinRequest, numbers: list[int] | None = None)
         logger.info("joining the cluster of %s as server %d", address, server)
         try:
             fetched = fetch(member, server, copy, lambda: None, with_log=False)
+            require_keys(copy)
             fetched += fetch(member, server, copy, lambda: None, with_log=True)
             engine.write_member_identity(
                 str(copy),

@@ -9,6 +9,7 @@ from littlehorse._server.definitions import Kind, MetadataChange, required
 from littlehorse._server.errors import missing
 from littlehorse._server.rpc.definitions.deployment import deploy
 from littlehorse._server.rpc.definitions.store_definition import check, delete_definition, expect_struct_defs
+from littlehorse._server.rpc.runs.taken_events import forget_taken_events
 from littlehorse._server.search.paging import by_name
 from littlehorse._server.services import Services
 from littlehorse.model import (
@@ -53,4 +54,7 @@ def search(services: Services, call: Call, request: SearchExternalEventDefReques
 def delete(services: Services, call: Call, request: DeleteExternalEventDefRequest) -> Empty:
     """Deletes the ExternalEventDef even if other definitions use it, or NOT_FOUND (05/E-7, 02/D-1)."""
     absent = missing("ExternalEventDef", request.id.name, verb="provided")
+    stored = required(services.definitions.get(Kind.EXTERNAL_EVENT_DEF, call.tenant, request.id.name), absent)
+    if ExternalEventDef.FromString(stored.value).HasField("correlated_event_config"):
+        forget_taken_events(services, call.tenant, request.id.name)
     return delete_definition(services, call, Kind.EXTERNAL_EVENT_DEF, request.id.name, absent=absent)

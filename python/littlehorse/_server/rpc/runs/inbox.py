@@ -14,13 +14,16 @@ from littlehorse._connection.admin.admin_pb2 import (
     SearchInboxResponse,
 )
 from littlehorse._connection.admin.signed_forms_pb2 import InboxTaskOptions
+from littlehorse._definitions.signers import Restriction
 from littlehorse._server.data_services import Call
 from littlehorse._server.errors import Code, RpcError, invalid, missing_permission, not_found
 from littlehorse._server.search.inbox import listing
+from littlehorse._server.search.inbox.colleagues import known_colleague
 from littlehorse._server.search.inbox.drafts import hide_foreign_draft
 from littlehorse._server.search.inbox.listing import TEXT_CHARS_MAX, Summary, TextFilter
 from littlehorse._server.search.inbox.rows import TaskReader
 from littlehorse._server.search.inbox.title_values import hide_other_values
+from littlehorse._server.search.people.directory import Directory
 from littlehorse._server.search.store_views import open_stores
 from littlehorse._server.search.tree_lookup import shards_of_tree
 from littlehorse._server.services import Services
@@ -51,13 +54,18 @@ def search(services: Services, call: Call, request: SearchInboxRequest) -> Searc
     _check_scope(profile, request)
     user = request.user_id or profile.user_id
     users, missing = [user] if user else [], services.stopped_shards()
+    directory = Directory(services, call.tenant)
     with open_stores(services, is_exact=True, without=missing) as views:
         reader = TaskReader(services, call.tenant, views)
         text = TextFilter(reader, request.text)
 
         def summarize(found: list[FoundEntry]) -> list[tuple[FoundEntry, Summary]]:
             summaries = listing.summaries(reader, services.inbox_summaries, found)
-            return [(entry, summary) for entry, summary in summaries if summary.is_offered_to(user, profile.account)]
+            return [
+                (entry, summary)
+                for entry, summary in summaries
+                if summary.is_offered_to(user, profile.account, directory.deputy_of)
+            ]
 
         def matching(tasks: list[tuple[FoundEntry, Summary]], owner: str) -> list[tuple[FoundEntry, Summary]]:
             return [
@@ -66,14 +74,21 @@ def search(services: Services, call: Call, request: SearchInboxRequest) -> Searc
                 if text.matches(summary, with_title=_may_see_title(profile, owner, summary.group, summary.is_signed))
             ]
 
-        mine = summarize(listing.entries(reader, ASSIGNED, "user", users))
-        mine = [it for it in mine if profile.may_read_all_tasks or not it[1].sender or it[1].group in profile.groups]
+        absent = [name for name in directory.absences if user and directory.deputy_of(name) == user]
+        mine = summarize(listing.entries(reader, ASSIGNED, "user", [*users, *absent]))
+        mine = [
+            (entry, summary)
+            for entry, summary in mine
+            if summary.assignment.user == user
+            or not _refusal_of_absent(summary.restriction, summary.assignment.user, directory)
+        ]
+        mine = [it for it in mine if profile.may_read_all_tasks or _has_needed_group(profile, it[1])]
         scope = ("all", [""]) if profile.may_read_all_tasks else ("group", list(profile.groups))
         offered = summarize(listing.entries(reader, UNASSIGNED, *scope))
         groups = set(request.groups)
         available = [it for it in offered if not groups or it[1].group in groups]
         if request.list == SearchInboxRequest.DONE:
-            done = listing.entries(reader, DONE, "user", users)
+            done = listing.entries(reader, DONE, "user", users) + _signed_as_deputy(reader, services, profile, users)
             done = [entry for entry, _ in matching(summarize(done), user)] if text.words else done
             positions = [(TIMES.pack(0, TIME_MS_MAX - it.position.time_ms) + it.position.id, it) for it in done]
         else:
@@ -93,7 +108,7 @@ def search(services: Services, call: Call, request: SearchInboxRequest) -> Searc
             groups=[InboxGroup(name=name, available=size) for name, size in sorted(sizes)],
             missing_shards=missing,
         )
-        _add_page(response, reader, profile, request, positions)
+        _add_page(response, reader, profile, request, positions, directory)
     return response
 
 
@@ -101,7 +116,8 @@ def get(services: Services, call: Call, id: UserTaskRunId) -> InboxTask:
     """Returns a task with its form. NOT_FOUND; PERMISSION_DENIED if it is neither the caller's nor of its groups."""
     if not id.wf_run_id.id or not id.user_task_guid:
         raise invalid("Missing required field wf_run_id or user_task_guid.")
-    wanted_file = InboxTaskOptions.FromString(id.SerializeToString()).shown_file
+    options = InboxTaskOptions.FromString(id.SerializeToString())
+    wanted_file = options.shown_file
     id = UserTaskRunId(wf_run_id=id.wf_run_id, user_task_guid=id.user_task_guid)
     for shard in shards_of_tree(services, call.tenant, id.wf_run_id):
         others = [other for other in range(len(services.stores)) if other != shard]
@@ -109,9 +125,18 @@ def get(services: Services, call: Call, id: UserTaskRunId) -> InboxTask:
             reader = TaskReader(services, call.tenant, views)
             stored = views[shard].get(reader.run_key(id)) if shard in views else None
             row = None if stored is None else reader.read(shard, id, stored, with_schema=True)
+            restriction = reader.in_tree(shard, id.wf_run_id, None if row is None else row.restriction)
+        if row is not None and options.colleague:
+            group = _for_caller(row.task, reader, call.profile).task.user_group
+            return _find_colleague(services, call.tenant, group, options.colleague)
         if row is not None:
-            if row.restriction is not None and call.profile.user_id:
-                row.task.refusal = row.restriction.refusal(call.profile.user_id, caller=call.profile.account)
+            directory = Directory(services, call.tenant)
+            _add_deputy(row.task, directory)
+            if restriction is not None and (user := call.profile.user_id):
+                absent_user = row.task.task.user_id if row.task.deputy == user else ""
+                row.task.refusal = restriction.refusal(user, caller=call.profile.account, absent_user=absent_user)
+                if absent_user and not row.task.refusal:
+                    row.task.refusal = _refusal_of_absent(restriction, absent_user, directory)
             if row.draft is not None:
                 hide_foreign_draft(row.task, row.draft, call.profile)
             if row.task.confidential_values and _may_sign(call.profile, row.task):
@@ -125,6 +150,47 @@ def get(services: Services, call: Call, id: UserTaskRunId) -> InboxTask:
                 else task
             )
     raise not_found(f"Couldn't find UserTaskRun {id.user_task_guid}.")
+
+
+def _find_colleague(services: Services, tenant: str, group: str, name: str) -> InboxTask:
+    with open_stores(services, is_exact=True, without=services.stopped_shards()) as views:
+        reader = TaskReader(services, tenant, views)
+        return InboxTask(known_colleague=known_colleague(reader, services.inbox_summaries, group, name))
+
+
+def _signed_as_deputy(
+    reader: TaskReader, services: Services, profile: CallerProfile, users: list[str]
+) -> list[FoundEntry]:
+    """Returns the forms that these users have signed for others, as far as the caller may still open them."""
+    found = listing.summaries(reader, services.inbox_summaries, listing.entries(reader, DONE, "deputy", users))
+    return [entry for entry, summary in found if profile.may_read_all_tasks or _has_needed_group(profile, summary)]
+
+
+def _has_needed_group(profile: CallerProfile, summary: Summary) -> bool:
+    """Neither a hand-over nor an absence passes on the right to answer for a group."""
+    is_passed_on = bool(summary.sender) or summary.assignment.user != profile.user_id
+    return not (is_passed_on and summary.group) or summary.group in profile.groups
+
+
+def _add_deputy(row: InboxTask, directory: Directory) -> None:
+    if row.task.status == ASSIGNED:
+        row.deputy = directory.deputy_of(row.task.user_id)
+
+
+def _refusal_of_absent(restriction: Restriction | None, user: str, directory: Directory) -> str:
+    """Returns why an absent user may not answer, which keeps the deputy from answering too (06/E-9121)."""
+    return "" if restriction is None else restriction.bar(user, directory.absences[user].person)
+
+
+def _holder(row: InboxTask, profile: CallerProfile) -> str:
+    """Returns the user whom a task gives a right. That is the caller if it is the deputy, or has signed as one.
+
+    The task of a group gives a deputy no right, because only a member may answer it (06/E-9120).
+    """
+    if row.hand_over.sender:  # a hand-over gives its recipient no right (06/E-5751)
+        return row.hand_over.sender
+    deputy = row.signature.actor if row.signature.HasField("absent_account") else row.deputy
+    return deputy if deputy and deputy == profile.user_id and not row.task.user_group else row.task.user_id
 
 
 def _check_request(request: SearchInboxRequest) -> None:
@@ -154,12 +220,14 @@ def _add_page(
     profile: CallerProfile,
     request: SearchInboxRequest,
     positions: list[InboxPosition],
+    directory: Directory,
 ) -> None:
     limit, start, page_bytes = request.limit or LIMIT_DEFAULT, request.bookmark, response.ByteSize()
     first = heapq.nsmallest(limit + 1, (it for it in positions if it[0] >= start), key=lambda it: it[0])
     for number, (position, entry) in enumerate(first):
         row = listing.task_at(reader, entry) if number < limit else None
         if row is not None:
+            _add_deputy(row, directory)
             _shorten(_for_caller(row, reader, profile))
             page_bytes += result_bytes(row.ByteSize())
         if number == limit or (response.tasks and page_bytes > PAGE_BYTES_MAX):
@@ -172,7 +240,7 @@ def _add_page(
 def _for_caller(row: InboxTask, reader: TaskReader, profile: CallerProfile) -> InboxTask:
     """Checks that the caller may see a task, removes what it may not see, and adds the form."""
     task = row.task
-    holder = row.hand_over.sender or task.user_id  # a hand-over gives its recipient no right (06/E-5751)
+    holder = _holder(row, profile)
     if not profile.may_read_all_tasks and not _is_in_inbox(profile, holder, task.user_group):
         text = f"The user task belongs neither to {profile.user_id} nor to a group of this user."
         raise RpcError(Code.PERMISSION_DENIED, text)
@@ -229,4 +297,4 @@ def _may_sign(profile: CallerProfile, row: InboxTask) -> bool:
     """Returns whether a signed form is open, and neither a right nor a rule prevents the caller from answering it."""
     task = row.task
     is_open = task.status in (ASSIGNED, UNASSIGNED)
-    return is_open and not row.refusal and _may_answer(profile, row.hand_over.sender or task.user_id, task.user_group)
+    return is_open and not row.refusal and _may_answer(profile, _holder(row, profile), task.user_group)

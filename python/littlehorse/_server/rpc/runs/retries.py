@@ -41,8 +41,10 @@ EXAMINED_PER_CALL = 1_000
 def list_failing(services: Services, call: Call, _request: ListFailingTasksRequest) -> ListFailingTasksResponse:
     """Returns the tasks whose attempts keep failing. It causes no work for the shards."""
     found = services.failing_tasks.of_tenant(services, call.tenant, services.unreadable_shards())
-    visible = (_visible_part(services, call, task) for task in found.tasks)
-    return ListFailingTasksResponse(tasks=filter(None, visible), is_partial=found.is_partial)
+    tasks, retrying = (
+        filter(None, (_visible_part(services, call, task) for task in part)) for part in (found.tasks, found.retrying)
+    )
+    return ListFailingTasksResponse(tasks=tasks, retrying=retrying, is_partial=found.is_partial)
 
 
 def _visible_part(services: Services, call: Call, task: FailingTask) -> FailingTask | None:

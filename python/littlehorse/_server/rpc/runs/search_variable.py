@@ -11,6 +11,7 @@ from littlehorse._runs.search.kinds import Kind, comparable
 from littlehorse._server.data_services import Call
 from littlehorse._server.errors import RpcError, invalid
 from littlehorse._server.internal.record_pb2 import IndexEntry
+from littlehorse._server.search import masked_index
 from littlehorse._server.search.definition_lookup import requested_wf_spec
 from littlehorse._server.search.equal_scalars import equal_scalars
 from littlehorse._server.search.equivalent_texts import EquivalentTexts
@@ -67,8 +68,14 @@ def search(services: Services, call: Call, request: SearchVariableRequest) -> Va
         equivalents = EquivalentTexts(_decimal_in(wf_spec, request.var_name, value))
         components = request.wf_spec_name, request.var_name
         kinds = Index.VARIABLE, Index.RUN_VALUE
-        for kind, shard in itertools.product(kinds, index.shards):
-            texts.update(equivalents.index_texts(index.view(shard), index.prefix(kind, *components)))
+        candidates = [*texts, *equivalents.decimal_texts()]
+        for shard in index.shards:
+            view = index.view(shard)
+            index_key = masked_index.index_key(services.keys, view)
+            for prefix in (index.prefix(kind, *components) for kind in kinds):
+                texts.update(equivalents.index_texts(view, prefix))
+                if index_key is not None:
+                    texts.update(masked_index.digests_in(view, prefix, index_key, candidates))
         prefixes = [index.prefix(kind, *components, text) for kind in kinds for text in sorted(texts)]
         page = page_of(_distinct(index.entries(prefixes, TimeRange(), start)), limit, accept)
     return VariableIdList(results=[VariableId.FromString(entry.id) for entry in page.entries], bookmark=page.bookmark)

@@ -17,6 +17,7 @@ from littlehorse._server.data_services import Call
 from littlehorse._server.errors import Code, RpcError, invalid, not_found
 from littlehorse._server.internal.command_pb2 import Command, DeleteSignatures
 from littlehorse._server.permissions import granting_principal
+from littlehorse._server.rpc.runs.legal_holds import require_no_hold
 from littlehorse._server.search.inbox.rows import TaskReader
 from littlehorse._server.search.run_index import RunIndex, open_index
 from littlehorse._server.search.signatures import records
@@ -76,6 +77,7 @@ def delete(services: Services, call: Call, request: DeleteSignaturesRequest) -> 
         raise RpcError(
             Code.PERMISSION_DENIED, "Deleting signatures before their time needs the right override-signatures."
         )
+    require_no_hold(services, call.tenant, [run])
     with open_index(services, call.tenant) as index:
         if index.find_run(run) is not None:
             raise RpcError(Code.FAILED_PRECONDITION, f"WfRun {run_name(run)} exists. Delete it first.")

@@ -24,7 +24,7 @@ from littlehorse._server.engine_values import StartKey
 from littlehorse._server.errors import missing_permission
 from littlehorse._server.permissions import sees_only_interfaces
 from littlehorse._server.rpc.on_call import with_own_workflows
-from littlehorse._server.search.acknowledgements import Acknowledgement, acknowledged, acknowledgement_of
+from littlehorse._server.search.acknowledgements import Acknowledgement, covered_causes
 from littlehorse._server.search.failed_handlers import find_failed_handlers
 from littlehorse._server.search.failure_counts import Cause, CauseCount, FailureTotals, ThreadPosition
 from littlehorse._server.search.run_counts import counts_of
@@ -79,10 +79,9 @@ def count(services: Services, call: Call, request: CountWfRunsRequest) -> CountW
             only_late=request.only_late,
             workflows=call.own_workflows,
         )
-        known = acknowledged(services, call.tenant)
+        covered = covered_causes(services, call.tenant, failures.causes)
         for cause, count in failures.causes.items():
-            acknowledgement = acknowledgement_of(cause, known, first_ms=count.first_ms, last_ms=count.last.ended_ms)
-            response.failures.append(_to_failure(cause, count, acknowledgement))
+            response.failures.append(_to_failure(cause, count, covered.get(cause)))
         response.failures_left_out = failures.left_out
         if failures.taken_over:
             response.taken_over = failures.taken_over

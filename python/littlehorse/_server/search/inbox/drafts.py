@@ -51,6 +51,8 @@ def hide_foreign_draft(row: InboxTask, draft: SignedDraft, profile: CallerProfil
     task = row.task
     # Only the assignee can answer an assigned form, so a caller that acts for others reads it for the assignee.
     reader = task.user_id if profile.may_act_for_others or not profile.user_id else profile.user_id
+    if row.deputy and profile.user_id in ("", row.deputy):
+        reader = row.deputy
     if draft.author and draft.author == reader:
         return
     saves = _saves(task)

@@ -9,7 +9,8 @@ from __future__ import annotations
 import json
 import threading
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 from google.protobuf.json_format import MessageToDict
@@ -18,7 +19,7 @@ from littlehorse._connection.admin.admin_pb2 import InboxTask
 from littlehorse._connection.admin.signed_forms_pb2 import Account
 from littlehorse._definitions.signers import Restriction
 from littlehorse._server.cluster.transfer.remote_views import get_many
-from littlehorse._server.search.inbox.rows import TaskReader
+from littlehorse._server.search.inbox.rows import TaskReader, TaskRow
 from littlehorse._server.search.run_index import Index, read
 from littlehorse._text.folding import folded
 from littlehorse.model import UserTaskDefId, UserTaskRunId, VariableValue
@@ -30,6 +31,16 @@ SUMMARIES_MAX = 50_000
 """Size of a generation of the cache; a typical summary has 600 bytes."""
 GENERATION_SECONDS = 600.0
 """A summary that no search has used for two generations is dropped."""
+
+
+class Assignment(NamedTuple):
+    """The present assignment of a task."""
+
+    user: str
+    epoch: int
+    """That of the task. A claim keeps the epoch of the offer, because it is no news to the user who takes the task."""
+    since_ms: int
+    status: int
 
 
 class Summary(NamedTuple):
@@ -45,10 +56,15 @@ class Summary(NamedTuple):
     """The user who has handed the task to its present user, if any."""
     is_signed: bool
     """Whether the title values are those that the form has recorded for its signature."""
+    assignment: Assignment
+    barred_successor: str
 
-    def is_offered_to(self, user: str, caller: Account) -> bool:
+    def is_offered_to(self, user: str, caller: Account, deputy_of: Callable[[str], str]) -> bool:
         """Returns whether the list of this user has the task. A list without a user has all tasks (06/E-4704)."""
-        return not user or self.restriction is None or not self.restriction.refusal(user, caller=caller)
+        if not user or self.restriction is None:
+            return True
+        absent_user = self.assignment.user if deputy_of(self.assignment.user) == user else ""
+        return not self.restriction.refusal(user, caller=caller, absent_user=absent_user)
 
 
 class SummaryCache:
@@ -88,21 +104,24 @@ def summaries(
 ) -> Iterator[tuple[FoundEntry, Summary]]:
     """Yields entries with the summaries of their tasks, in no order."""
     for shard, view in reader.views.items():
-        of_shard = [entry for entry in found if entry.shard == shard]
-        ids = [UserTaskRunId.FromString(read(entry).id) for entry in of_shard]
-        keys = [reader.run_key(id) for id in ids]
-        for entry, id, key, stored in zip(of_shard, ids, keys, get_many(view, keys), strict=True):
+        by_run: defaultdict[bytes, list[tuple[FoundEntry, UserTaskRunId]]] = defaultdict(list)
+        for entry in (entry for entry in found if entry.shard == shard):
+            id = UserTaskRunId.FromString(read(entry).id)
+            by_run[reader.run_key(id)].append((entry, id))
+        for (key, tasks), stored in zip(by_run.items(), get_many(view, list(by_run)), strict=True):
             if stored is None:  # the run is being deleted
                 continue
-            task_key = key + id.user_task_guid.encode()
-            summary = cache.get(task_key, hash(stored))
-            if summary is None:
-                row = reader.read(shard, id, stored)
-                if row is None:
-                    continue
-                summary = _summarize(row.task, row.restriction, entry.position.id.decode())
-                cache.put(task_key, hash(stored), summary)
-            yield entry, summary
+            for entry, id in tasks:
+                task_key = key + id.user_task_guid.encode()
+                summary = cache.get(task_key, hash(stored))
+                if summary is None:
+                    if (row := reader.read(shard, id, stored)) is None:
+                        continue
+                    summary = _summarize(row, entry.position.id.decode())
+                    cache.put(task_key, hash(stored), summary)
+                if summary.restriction is not None:  # the cache cannot see the changes of other runs
+                    summary = summary._replace(restriction=reader.in_tree(shard, id.wf_run_id, summary.restriction))
+                yield entry, summary
 
 
 def task_at(reader: TaskReader, entry: FoundEntry) -> InboxTask | None:
@@ -132,7 +151,8 @@ class TextFilter:
         return all(word in text for word in self.words)
 
 
-def _summarize(row: InboxTask, restriction: Restriction | None, id_text: str) -> Summary:
+def _summarize(found: TaskRow, id_text: str) -> Summary:
+    row = found.task
     task, form = row.task, row.task.user_task_def_id
     run_id = id_text.rpartition("/")[0]
     title_text = " ".join(_text_of(title.value)[:TEXT_CHARS_MAX] for title in row.title_values)
@@ -142,10 +162,22 @@ def _summarize(row: InboxTask, restriction: Restriction | None, id_text: str) ->
         (form.name, form.version),
         folded(f"{form.name} {task.user_group} {run_id} {task.notes[:TEXT_CHARS_MAX]}"),
         folded(title_text),
-        restriction,
+        found.restriction,
         row.hand_over.sender,
         row.has_recorded_values,
+        _assignment(row),
+        found.barred_successor,
     )
+
+
+def _assignment(row: InboxTask) -> Assignment:
+    task = row.task
+    latest = next((event for event in reversed(task.events) if event.HasField("assigned")), None)
+    if latest is None:
+        return Assignment(task.user_id, task.epoch, task.scheduled_time.ToMilliseconds(), task.status)
+    change = latest.assigned
+    is_claim = bool(task.user_id) and not change.old_user_id and change.old_user_group == task.user_group != ""
+    return Assignment(task.user_id, task.epoch - is_claim, latest.time.ToMilliseconds(), task.status)
 
 
 def _text_of(value: VariableValue) -> str:

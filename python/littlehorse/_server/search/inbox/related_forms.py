@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 from littlehorse._connection.admin.inbox_pb2 import AnswerAuthor, HandOver
 from littlehorse._connection.admin.workflow_activation_pb2 import UserTaskPrefill
-from littlehorse._definitions.signers import Person
+from littlehorse._definitions.people import Person
 from littlehorse._server.internal.record_pb2 import NodeRecord, RunRecord
 from littlehorse.model import ASSIGNED, DONE, LHStatus, UserTaskRun
 

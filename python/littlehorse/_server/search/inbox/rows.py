@@ -7,7 +7,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from functools import partial
 from typing import NamedTuple
 
@@ -15,7 +15,8 @@ from littlehorse._connection.admin.admin_pb2 import InboxDeadline, InboxTask, Wf
 from littlehorse._connection.admin.signed_forms_pb2 import ForcedChange
 from littlehorse._connection.admin.workflow_activation_pb2 import UserTaskPrefill
 from littlehorse._connection.version_key import VersionKey
-from littlehorse._definitions.signers import Restriction, SignedForm
+from littlehorse._definitions.capacities import GivenSignatures
+from littlehorse._definitions.signers import Restriction
 from littlehorse._definitions.spec_schemas import has_present_rules, schemas_of, shown_schema
 from littlehorse._runs.fallback.names import named_variables
 from littlehorse._runs.fallback.titles import text_in_title
@@ -24,6 +25,7 @@ from littlehorse._server.definitions import Kind
 from littlehorse._server.internal.record_pb2 import NodeRecord, RunRecord, ShownValues, SpecRecord
 from littlehorse._server.search.inbox import related_forms
 from littlehorse._server.search.inbox.drafts import SignedDraft, first_prefill, replaced_prefill, signed_draft
+from littlehorse._server.search.inbox.indexed_run import IndexedRun, Variables
 from littlehorse._server.search.inbox.operator_changes import operator_changes
 from littlehorse._server.search.inbox.title_values import (
     MASK,
@@ -39,7 +41,6 @@ from littlehorse._server.search.inbox.title_values import (
 )
 from littlehorse._server.search.run_index import RunIndex, whole_record
 from littlehorse._values.converter.json_schema import NAIVE_TIMES, Schema
-from littlehorse._values.notes.secrets import has_secret_notes
 from littlehorse.model import (
     ASSIGNED,
     UNASSIGNED,
@@ -49,19 +50,13 @@ from littlehorse.model import (
     UserTaskRun,
     UserTaskRunId,
     UTActionTrigger,
-    Variable,
     VariableAssignment,
-    VariableValue,
     WfRunId,
     WfSpec,
 )
 from littlehorse.shard.scan import FORMAT, View
 
-# Largest value that is taken directly from a record. It is well below the size from which rows shorten a value.
-_SIMPLE_BYTES_MAX = 16 << 10
 _RESULT_TEXT_BYTES_MAX = 80
-
-Variables = Mapping[str, VariableValue]
 
 
 class TaskRow(NamedTuple):
@@ -69,9 +64,12 @@ class TaskRow(NamedTuple):
 
     task: InboxTask
     restriction: Restriction | None
+    """As far as the record of its run says; see `TaskReader.in_tree`."""
     draft: SignedDraft | None
     step_arguments: bytes
     shown: ShownValues
+    barred_successor: str
+    """The user to whom a timer could not assign the form (06/E-9131)."""
 
     def reveal(self) -> None:
         """Removes the masks from the values of a signed form (06/E-8105)."""
@@ -103,6 +101,8 @@ class TaskReader:
         self._titles: dict[tuple[int, int], list[str]] = {}
         self._forms: dict[tuple[str, int], UserTaskDef | None] = {}
         self._descriptions: dict[VersionKey, Mapping[str, str]] = {}
+        self._given: dict[bytes, GivenSignatures] = {}
+        self._latest: tuple[tuple[bytes, bytes], IndexedRun] | None = None
 
     def run_key(self, id: UserTaskRunId) -> bytes:
         """Returns the key of the record of a task's run."""
@@ -117,25 +117,12 @@ class TaskReader:
 
     def read(self, shard: int, id: UserTaskRunId, stored: bytes, with_schema: bool = False) -> TaskRow | None:
         """Returns a task without its form, given the stored record of its run; None if the run has no such task."""
-        keys, key = self._services.keys, self.run_key(id)
-        stored = whole_record(keys, self.views[shard], key, stored)
-        message = keys.message_in(key, stored)
-        run = RunRecord.FromString(message[1] if message else b"")
-        node = next((it for it in run.nodes if it.user_task_run.id == id), None) or self.spilled_node(shard, id)
+        indexed = self._indexed(shard, self.run_key(id), stored)
+        run, node = indexed.record, indexed.form(id) or self.spilled_node(shard, id)
         if node is None or not run.spec_uid:
             return None
-
-        def variables_of(thread: int, names: Collection[str]) -> Variables:
-            """Returns these variables as a row has them. A row has no other thread's variables."""
-            found = [it for it in run.variables if it.id.name in names and it.id.thread_run_number == thread == 0]
-            if all(_is_simple(variable) for variable in found):
-                return {it.id.name: MASK if it.masked and it.HasField("value") else it.value for it in found}
-            # Decodes the record again, because only its row has masks within values, and shortens long ones.
-            row = keys.run_row(stored)
-            return {it.id.name: it.value for it in map(Variable.FromString, row.variables if row else [])}
-
         wf_spec = self._spec(shard, run, node.node_run.id.thread_run_number)
-        deadlines = _deadlines(run, node, wf_spec, variables_of)
+        deadlines = _deadlines(indexed, node, wf_spec)
         schemas = self.form_schemas(shard, run, node) if with_schema else {}
         schema = schemas.get(node.user_task_run.user_task_def_id.name)
         names = self._title_names(shard, run)
@@ -146,7 +133,7 @@ class TaskReader:
             form=UserTaskDef(description=self._form_descriptions(wf_spec).get(form)),
             task=masked_task(node.user_task_run) if node.has_masked_answer else node.user_task_run,
             deadline=min(deadlines, key=lambda deadline: deadline.due_ms, default=None),
-            title_values=title_values(names, variables_of(0, names), run.history.title),
+            title_values=title_values(names, indexed.variables(0, names), run.history.title),
             wf_spec_name=run.wf_run.wf_spec_id.name,
             form_schema="" if schema is None else json.dumps(schema),
             signature=node.signing.signature if node.signing.HasField("signature") else None,
@@ -162,8 +149,9 @@ class TaskReader:
         )
         if node.signing.HasField("shown"):
             task.ClearField("title_values")
-            task.title_values.extend(recorded_values(node.signing.shown, masked_variables(run)))
-            task.confidential_values.extend(confidential_names(node.signing.shown, masked_variables(run)))
+            masked = self.later_masks(shard, run, node.signing.shown)
+            task.title_values.extend(recorded_values(node.signing.shown, masked))
+            task.confidential_values.extend(confidential_names(node.signing.shown, masked))
             task.has_recorded_values = True
         if with_schema and node.HasField("signing"):
             self._add_changes(task, shard, run, node.signing.shown)
@@ -175,7 +163,41 @@ class TaskReader:
                 task.replaced_prefill = replaced_prefill(prefill, answer, schema, is_masked=node.has_masked_answer)
         else:
             del task.title_values[TITLE_VALUES_MAX:]
-        return TaskRow(task, _restriction(run, node), draft, node.step.arguments, node.signing.shown)
+        signing = node.signing
+        return TaskRow(
+            task, indexed.restriction(node), draft, node.step.arguments, signing.shown, signing.barred_successor
+        )
+
+    def _indexed(self, shard: int, key: bytes, stored: bytes) -> IndexedRun:
+        """Decodes a record, unless the previous task had the same one."""
+        if self._latest is None or self._latest[0] != (key, stored):
+            keys = self._services.keys
+            self._latest = (key, stored), IndexedRun(keys, key, whole_record(keys, self.views[shard], key, stored))
+        return self._latest[1]
+
+    def in_tree(self, shard: int, id: WfRunId, restriction: Restriction | None) -> Restriction | None:
+        """Completes the restriction of a form in this run with the signatures that its ancestors know (06/E-9123)."""
+        if restriction is None:
+            return None
+        given = []
+        while id.HasField("parent_wf_run_id"):
+            id = id.parent_wf_run_id
+            if (key := id.SerializeToString()) not in self._given:
+                self._given[key] = GivenSignatures(self.run_record(shard, id).history.signed_values.given_signatures)
+            given.append(self._given[key])
+        return restriction.after(given).simplified()
+
+    def later_masks(self, shard: int, run: RunRecord, shown: ShownValues) -> set[str]:
+        """Returns the variables whose present masks also hide what a form has recorded of them (06/E-8106).
+
+        A worker has masked the values of a watched form, so a secret that a variable gets later is not theirs.
+        """
+        masked = masked_variables(run)
+        if not (masked and shown.watch_id):
+            return masked
+        wf_spec = self._spec(shard, run, 0)
+        declared = (it.var_def for it in named_variables(wf_spec, wf_spec.entrypoint_thread_name))
+        return masked & {it.name for it in declared if it.masked_value or it.type_def.masked}
 
     def _add_changes(self, task: InboxTask, shard: int, run: RunRecord, shown: ShownValues) -> None:
         """Adds to a signed form what has changed in its tree."""
@@ -267,19 +289,6 @@ class TaskReader:
         return self._specs[shard, uid]
 
 
-def _restriction(run: RunRecord, node: NodeRecord) -> Restriction | None:
-    if not node.HasField("signing") or node.user_task_run.status not in (ASSIGNED, UNASSIGNED):
-        return None
-    own_id = node.user_task_run.id
-    others = (other for other in run.nodes if other.HasField("signing") and other.user_task_run.id != own_id)
-    return _signed_form(node).restriction(map(_signed_form, others))
-
-
-def _signed_form(node: NodeRecord) -> SignedForm:
-    holder = node.user_task_run.user_id if node.user_task_run.status == ASSIGNED else ""
-    return SignedForm(node.signing.rules, holder, node.signing.signature, node.signing.excluded_accounts)
-
-
 def masked_task(task: UserTaskRun) -> UserTaskRun:
     """Masks the answers of a task. An open task keeps its draft, because the form shows it (03/E-1287)."""
     drafts = [event.saved.results for event in task.events]
@@ -297,25 +306,14 @@ def _result_texts(results: Variables) -> list[str]:
     return [text for text in texts if text and text[0] not in "[{"][:TITLE_VALUES_MAX]
 
 
-def _is_simple(variable: Variable) -> bool:
-    """Returns whether a variable is masked as a whole, or a row has its value unchanged."""
-    has_parts = variable.value.WhichOneof("value") in ("struct", "array", "map") or has_secret_notes(variable.value)
-    return variable.masked or (not has_parts and variable.value.ByteSize() <= _SIMPLE_BYTES_MAX)
-
-
-def _deadlines(
-    run: RunRecord, node: NodeRecord, wf_spec: WfSpec, variables_of: Callable[[int, Collection[str]], Variables]
-) -> Iterator[InboxDeadline]:
+def _deadlines(run: IndexedRun, node: NodeRecord, wf_spec: WfSpec) -> Iterator[InboxDeadline]:
     """Yields the timers that will have an effect, by the rules of `run_action` in the machine (06/U-58).
 
     A task that has ended has no timers.
     """
     task, node_run = node.user_task_run, node.node_run
-    yield from (InboxDeadline(due_ms=due_ms, cancels=True) for due_ms in _timeouts(run, node))
-    for timer in run.deadlines:
-        is_of_node = (timer.thread_run_number, timer.position) == (node_run.id.thread_run_number, node_run.id.position)
-        if not is_of_node or not timer.HasField("user_task_trigger"):
-            continue
+    yield from (InboxDeadline(due_ms=due_ms, cancels=True) for due_ms in run.timeouts(node))
+    for timer in run.triggers(node):
         actions = wf_spec.thread_specs[node_run.thread_spec_name].nodes[node_run.node_name].user_task.actions
         if timer.user_task_trigger.action >= len(actions):
             continue
@@ -324,23 +322,11 @@ def _deadlines(
             yield InboxDeadline(due_ms=timer.due_ms, cancels=True)
         elif action.HasField("reassign") and has_same_owner and task.status == ASSIGNED:
             sources = (action.reassign.user_id, action.reassign.user_group)
-            variables = variables_of(timer.thread_run_number, [it.variable_name for it in sources])
+            variables = run.variables(timer.thread_run_number, [it.variable_name for it in sources])
             owners = [_name(it, variables) for it in sources]
             # A reassignment without any name has no effect (06/U-62).
             if (next_owner := next((name for name in owners if name is not None), None)) is not None:
                 yield InboxDeadline(due_ms=timer.due_ms, next_owner=next_owner)
-
-
-def _timeouts(run: RunRecord, node: NodeRecord) -> Iterator[int]:
-    """Yields the times at which the timeouts of a Python workflow cancel an open task (03/E-1226)."""
-    if not node.HasField("operation") or node.user_task_run.status not in (ASSIGNED, UNASSIGNED):
-        return
-    sleeps = {(it.thread_run_number, it.position): it.due_ms for it in run.deadlines if it.HasField("sleep")}
-    for timer in run.nodes if sleeps else ():
-        due_ms = sleeps.get((timer.node_run.id.thread_run_number, timer.node_run.id.position))
-        links = node.step.linked_operations, timer.step.linked_operations
-        if due_ms is not None and (timer.operation.number in links[0] or node.operation.number in links[1]):
-            yield due_ms
 
 
 def _name(assignment: VariableAssignment, variables: Variables) -> str | None:

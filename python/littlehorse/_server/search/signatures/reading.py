@@ -76,7 +76,7 @@ class SignatureReader:
             form_schema="" if schema is None else json.dumps(schema),
             is_refused=related_forms.is_refused(run, node),
             last_values=present_values(node.signing.shown, run, self._keys),
-            masked_variables=masked_variables(run),
+            masked_variables=self._tasks.later_masks(shard, run, node.signing.shown),
             wf_spec_name=run.wf_run.wf_spec_id.name,
             starter=run.history.starter,
             rerun_of=run.history.origin.wf_run_id if run.history.HasField("origin") else None,

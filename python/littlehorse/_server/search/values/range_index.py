@@ -15,6 +15,7 @@ from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 
 from littlehorse._runs.search.kinds import NUMBERS, comparable, compare
+from littlehorse._server.search.masked_index import DIGEST
 from littlehorse._server.search.run_index import TEXT_END
 from littlehorse._server.search.values.conditions import Bound
 from littlehorse.shard.scan import View
@@ -28,6 +29,7 @@ index has the numbers in JSON as the server's parser has rounded them."""
 
 _ZONES_APART_MAX = timedelta(hours=48)
 _EXACT_DOUBLE_MAX = 2**53
+_DIGEST = DIGEST.encode()
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
@@ -88,6 +90,8 @@ class _Judge:
     def set_for(self, indexed_text: bytes) -> set[bytes] | None:
         """Returns the set to which the runs with this value belong; None if they do not match."""
         kind, _, text = indexed_text.partition(b":")
+        if kind == _DIGEST:
+            return self._runs.uncertain
         if self._is_numeric:
             # Rounding keeps the order, so a float decides unless it equals a bound. It is quicker than a Decimal.
             try:

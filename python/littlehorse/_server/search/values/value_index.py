@@ -10,11 +10,13 @@ from __future__ import annotations
 import itertools
 from collections.abc import Iterator
 from decimal import Decimal
+from functools import cached_property
 
 from littlehorse._runs.search.kinds import Kind
 from littlehorse._server.cluster.transfer.remote_views import get_many
 from littlehorse._server.engine_port import KeyLayout
 from littlehorse._server.internal.record_pb2 import RunRecord
+from littlehorse._server.search import masked_index
 from littlehorse._server.search.equivalent_texts import EquivalentTexts
 from littlehorse._server.search.run_index import Index, RunIndex, decode
 from littlehorse._server.search.values.conditions import Condition, SearchedValue
@@ -46,7 +48,20 @@ class ValueIndex:
         """Returns whether the indexes have exactly the runs that satisfy a condition."""
         if condition.bounds or not all(map(_has_index_text, condition.values)):
             return False
+        # A digest does not tell whether its text is another spelling of a name.
+        if any(value.name for value in condition.values) and self._has_digests(condition):
+            return False
         return self.has_all_runs(condition)
+
+    def _has_digests(self, condition: Condition) -> bool:
+        components = self._versions.name, condition.declared.index_name
+        prefixes = (self._index.prefix(kind, *components) for kind in (Index.RUN_VALUE, Index.VARIABLE))
+        view = self._index.view(self._shard)
+        return self._index_key is not None and any(masked_index.has_digests(view, prefix) for prefix in prefixes)
+
+    @cached_property
+    def _index_key(self) -> bytes | None:
+        return masked_index.index_key(self._keys, self._index.view(self._shard))
 
     def has_all_runs(self, condition: Condition) -> bool:
         """Returns whether each run that can satisfy a condition has an entry for its value."""
@@ -63,8 +78,12 @@ class ValueIndex:
         texts: set[str | None] = set()
         for value in condition.values:
             number = value.meaning if isinstance(value.meaning, Decimal) else None
-            texts.update(self._keys.index_value(scalar.SerializeToString()) for scalar in _equal_scalars(value))
-            texts.update(EquivalentTexts(number, value.name).index_texts(self._index.view(self._shard), of_variable))
+            equal = [self._keys.index_value(scalar.SerializeToString()) for scalar in _equal_scalars(value)]
+            view, equivalents = self._index.view(self._shard), EquivalentTexts(number, value.name)
+            texts.update(equal, equivalents.index_texts(view, of_variable))
+            if self._index_key is not None:
+                candidates = [*filter(None, equal), *equivalents.decimal_texts()]
+                texts.update(masked_index.digests_in(view, of_variable, self._index_key, candidates))
         return [self._index.prefix(kind, *components, text) for text in sorted(filter(None, texts))]
 
     def older_runs(self, condition: Condition) -> list[FoundEntry] | None:

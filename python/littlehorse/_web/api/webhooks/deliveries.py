@@ -100,10 +100,7 @@ async def _execute(call: Call, webhook: Webhook, rule: Rule, delivery: str, payl
     # The name separates the ids of senders. This id must be the same in every release.
     digest = hashlib.sha256(f"{webhook.name} {delivery}".encode(errors="surrogatepass")).hexdigest()
     if rule.event:
-        outcome = await _send(call, connection, rule, digest[:32], payload)
-        if outcome["outcome"] == "dropped":
-            logger.warning("Delivery %r of webhook %s was dropped: its key has an event", delivery, webhook.name)
-        return outcome
+        return await _send(call, connection, rule, digest[:32], payload)
     return await _start(call, connection, rule, f"{webhook.name}-{digest[:32]}", payload)
 
 
@@ -136,7 +133,9 @@ async def _send(call: Call, connection: CallerConnection, rule: Rule, id: str, p
     _require_retention(f"events {rule.event}", 0 if config.delete_after_first_correlation else seconds)
     value = await process(call.body, lambda: event.read_content(content, drops_unknown=True))
     sent, is_dropped = await send_to_key(connection, rule.event, str(key), value, id, by_id=True)
-    return {"outcome": "sent" if sent else "dropped" if is_dropped else "duplicate"}
+    if is_dropped:
+        raise Problem(409, f"This key of {rule.event} takes only one event, and already has one with other content")
+    return {"outcome": "sent" if sent else "duplicate"}
 
 
 def _require_retention(what: str, seconds: int | None) -> None:
@@ -159,7 +158,7 @@ async def _credentials(webhook: Webhook) -> Metadata:
     return (("authorization", f"Bearer {token}"),) if token else ()
 
 
-_OUTCOME = {"type": "string", "enum": ["started", "sent", "duplicate", "dropped", "ignored"]}
+_OUTCOME = {"type": "string", "enum": ["started", "sent", "duplicate", "ignored"]}
 
 OPERATIONS = [
     Operation(

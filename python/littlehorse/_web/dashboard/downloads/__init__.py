@@ -21,6 +21,7 @@ from littlehorse._web.dashboard.query import Query
 from littlehorse._web.dashboard.response import Response
 from littlehorse._web.dashboard.run_pages import run_counts
 from littlehorse._web.dashboard.server_client import ServerClient
+from littlehorse.client.case_export.archive import MEDIA_TYPE, export_case
 from littlehorse.client.catalog.signature_export import csv_parts, json_parts
 from littlehorse.model import WfRunId
 
@@ -52,6 +53,12 @@ def download_run(client: ServerClient, query: Query) -> Response:
         for name, found in messages.items()
     }
     return _file(f"run-{_safe_name(data.run.id)}.json", json.dumps(content, ensure_ascii=False, indent=2))
+
+
+def download_case(client: ServerClient, query: Query) -> Response:
+    """Returns the archive of the case to which the run `id` belongs."""
+    archive = export_case(client.call, query.run_id())
+    return Response(200, MEDIA_TYPE, archive.content, archive.headers)
 
 
 def download_numbers(client: ServerClient, _query: Query) -> Response:
@@ -106,6 +113,7 @@ def _file(name: str, text: str) -> Response:
 
 
 DOWNLOADS: dict[str, Callable[[ServerClient, Query], Response]] = {
+    "case": download_case,
     "form-file": download_form_file,
     "run": download_run,
     "run-file": download_run_file,

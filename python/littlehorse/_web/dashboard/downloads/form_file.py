@@ -8,23 +8,17 @@ from urllib.parse import quote
 from littlehorse._connection.admin.admin_pb2 import InboxTask
 from littlehorse._connection.admin.signed_forms_pb2 import InboxTaskOptions
 from littlehorse._connection.rpc_table import RPC
-from littlehorse._web.dashboard.forms.files import FormFile, file_kind, files_in
+from littlehorse._web.dashboard.forms.files import FormFile, files_in
 from littlehorse._web.dashboard.forms.signatures import shown_rows
 from littlehorse._web.dashboard.forms.sources import answer_form
 from littlehorse._web.dashboard.query import Query
 from littlehorse._web.dashboard.response import RequestError, Response
 from littlehorse._web.dashboard.server_client import ServerClient
+from littlehorse.client.catalog.file_names import safe_file_name
 from littlehorse.model import UserTaskRunId
 
 _NAME_LENGTH_MAX = 100
 _ASCII_WORD = re.compile(r"[A-Za-z0-9]+")
-_UNSAFE = re.compile(r"[^\w .,()+&#-]")
-"""Other characters may separate folders, or reverse the direction of the text to hide an extension."""
-_KEPT_EXTENSIONS = frozenset([
-    "bmp", "csv", "doc", "docm", "docx", "eml", "gif", "heic", "jpeg", "jpg", "json", "md", "msg", "odp", "ods", "odt",
-    "pdf", "png", "ppt", "pptx", "rtf", "tif", "tiff", "tsv", "txt", "webp", "xls", "xlsm", "xlsx", "xml", "zip",
-])  # fmt: skip
-"""Those of documents. Any other name also gets the extension of its content, so that no system executes the file."""
 
 
 def download_form_file(client: ServerClient, query: Query) -> Response:
@@ -71,10 +65,7 @@ def _shown_file(client: ServerClient, id: UserTaskRunId, sha256: str) -> FormFil
 
 def content_disposition(file: FormFile, run: str) -> str:
     """Returns the header with the name of a download (RFC 6266). A file without a name is named after its field."""
-    name = _UNSAFE.sub("_", file.name.replace("\\", "/").rpartition("/")[2]).strip(" .")
-    stem, _, extension = name.rpartition(".")
-    if not stem or extension.lower() not in _KEPT_EXTENSIONS:
-        stem, extension = name, file_kind(file.data).extension
+    stem, extension = safe_file_name(file.name, file.data)
     ascii_stem = "-".join(_ASCII_WORD.findall(stem or f"{file.path} {run}"))[:_NAME_LENGTH_MAX] or "file"
     header = f'attachment; filename="{ascii_stem}.{extension}"'
-    return f"{header}; filename*=UTF-8''{quote(stem[:_NAME_LENGTH_MAX], safe='')}.{extension}" if stem else header
+    return f"{header}; filename*=UTF-8''{quote(stem, safe='')}.{extension}" if stem else header

@@ -10,6 +10,7 @@ that the page shortened or formatted is never written back.
 | `display.py` | these fields and their values for the page |
 | `reading.py` | values from the texts of the page, or the problem of each field |
 | `answers.py` | the answer to a user task, from what the page has shown |
+| `refused_answers.py` | why the workflow has refused one |
 | `switching.py` | the same input as JSON, or in fields |
 | `files.py` | the files in a form |
 | `markdown.py` | the notes of a user task |

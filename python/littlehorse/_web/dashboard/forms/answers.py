@@ -25,7 +25,7 @@ from littlehorse._web.dashboard.forms.files import check_file_sizes
 from littlehorse._web.dashboard.forms.reading import FormInput, Reading
 from littlehorse._web.dashboard.response import RequestError
 from littlehorse._web.dashboard.server_client import ServerClient
-from littlehorse.model import ASSIGNED, CANCELLED, DONE, UNASSIGNED, UserTaskRun, VariableValue
+from littlehorse.model import ASSIGNED, CANCELLED, DONE, UNASSIGNED, VariableValue
 
 _COPIED_BYTES_MAX = 32 * 1024
 """A larger value, such as a file, is only named by its digest, because the browser stores the basis with each draft."""
@@ -72,7 +72,7 @@ def answer(client: ServerClient, rpc: AnyRpc, request: Any, given: FormInput) ->
     if is_open and given.basis is not None:
         current = basis_of(found.task.results)["digest"]
         if current not in (given.replaces, basis_of(results)["digest"]):
-            _require_available(found.task, request.user_id)
+            _require_available(found, request.user_id)
             raise RequestError(409, "changed", _CHANGED)
     change = ChangeInboxTaskRequest(
         id=request.user_task_run_id,
@@ -85,7 +85,7 @@ def answer(client: ServerClient, rpc: AnyRpc, request: Any, given: FormInput) ->
             reply = change_in_inbox(client.call_admin, change)
     except grpc.RpcError as error:
         if error.code() is grpc.StatusCode.FAILED_PRECONDITION:
-            _require_available(client.call_admin(RPC.GetInboxTask, change.id).task, request.user_id)
+            _require_available(client.call_admin(RPC.GetInboxTask, change.id), request.user_id)
         raise
     # The response is that of the RPC in the contract.
     return reply if is_complete else client.call_admin(RPC.GetInboxTask, change.id).task
@@ -122,13 +122,14 @@ def _value_of(text: str) -> VariableValue:
         raise RequestError(400, "bad request", "This is not a form: its basis is damaged. Reload the page.") from error
 
 
-def _require_available(task: UserTaskRun, user: str) -> None:
+def _require_available(found: InboxTask, user: str) -> None:
     """Raises RequestError, in the words of the inbox, if a task has ended or another user has it."""
+    task = found.task
     if task.status == CANCELLED:
         state = "was cancelled"
     elif task.status == DONE:
         state = f"was already done by {task.user_id or 'another user'}"
-    elif task.status == ASSIGNED and user not in ("", task.user_id):
+    elif task.status == ASSIGNED and user not in ("", task.user_id, found.deputy):
         state = f"was taken by {task.user_id}"
     else:
         return

@@ -118,15 +118,16 @@ class FormField:
         return next((k for k, it in self.choices.items() if it == content and isinstance(it, bool) is is_bool), None)
 
 
-def fields_of(record: Schema, keeps_naive_times: bool = False) -> dict[str, FormField]:
-    """Returns the fields for the properties of a schema. One without a title is shown under its name.
+def fields_of(record: Schema, keeps_naive_times: bool = False, *, in_words: bool = False) -> dict[str, FormField]:
+    """Returns the fields for the properties of a schema. One without a title gets its name, or that name `in_words`.
 
     A time that is typed without a zone gets that of the page, unless the form `keeps_naive_times` (03/E-5301).
     """
     builder = _FieldBuilder(record, keeps_naive_times)
     required = record.get("required", ())
     return {
-        name: builder.field(name, name, schema, (), name in required) for name, schema in record["properties"].items()
+        name: builder.field(name, _title(name) if in_words else name, schema, (), name in required)
+        for name, schema in record["properties"].items()
     }
 
 

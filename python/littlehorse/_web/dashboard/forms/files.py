@@ -4,39 +4,13 @@ from __future__ import annotations
 
 import base64
 import binascii
-import io
-import zipfile
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
 from littlehorse._web.dashboard.forms.fields import FormField
 from littlehorse._web.dashboard.response import RequestError
+from littlehorse.client.catalog.file_names import file_kind
 from littlehorse.client.catalog.files import FILES_BYTES_MAX, FILES_TOO_LARGE
-
-
-class FileKind(NamedTuple):
-    """What a file is called on the page, and the extension of its download."""
-
-    title: str
-    extension: str
-
-
-# Browsers and operating systems execute none of these extensions, whatever follows the first bytes of the file.
-_KINDS_BY_PREFIX = {
-    b"%PDF-": FileKind("PDF", "pdf"),
-    b"\x89PNG\r\n\x1a\n": FileKind("PNG image", "png"),
-    b"\xff\xd8\xff": FileKind("JPEG image", "jpg"),
-    b"GIF8": FileKind("GIF image", "gif"),
-}
-_ZIP_PREFIX = b"PK\x03\x04"
-_KINDS_BY_ZIP_MEMBER = {
-    "word/vbaProject.bin": FileKind("Word document with macros", "docm"),
-    "word/document.xml": FileKind("Word document", "docx"),
-    "xl/vbaProject.bin": FileKind("Excel workbook with macros", "xlsm"),
-    "xl/workbook.xml": FileKind("Excel workbook", "xlsx"),
-    "ppt/presentation.xml": FileKind("PowerPoint presentation", "pptx"),
-}
-"""The first member that an archive has decides."""
 
 
 class FormFile(NamedTuple):
@@ -45,29 +19,6 @@ class FormFile(NamedTuple):
     path: str
     data: bytes
     name: str = ""
-
-
-def file_kind(data: bytes) -> FileKind:
-    """Recognises a file by its content. HTML, SVG and scripts count as text."""
-    for prefix, kind in _KINDS_BY_PREFIX.items():
-        if data.startswith(prefix):
-            return kind
-    if data.startswith(_ZIP_PREFIX):
-        members = _zip_members(data)
-        return next(
-            (it for name, it in _KINDS_BY_ZIP_MEMBER.items() if name in members), FileKind("ZIP archive", "zip")
-        )
-    is_text = b"\0" not in data and "\ufffd" not in data.decode(errors="replace")
-    return FileKind("Text file", "txt") if is_text else FileKind("File", "bin")
-
-
-def _zip_members(data: bytes) -> set[str]:
-    """Returns the names in the directory of an archive, without unpacking anything; none if it is damaged."""
-    try:
-        with zipfile.ZipFile(io.BytesIO(data)) as archive:
-            return set(archive.namelist())
-    except zipfile.BadZipFile, ValueError, NotImplementedError, OverflowError:
-        return set()
 
 
 def is_named_file(field: FormField) -> bool:

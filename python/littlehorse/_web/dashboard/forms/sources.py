@@ -69,7 +69,8 @@ def fetch_workflow(client: ServerClient, wf_spec: WfSpec) -> Workflow:
 
 def start_form(workflow: Workflow) -> Form:
     """Returns the form for the inputs of a workflow."""
-    return Form(fields_of(workflow.schema, workflow.has_present_rules), workflow.read_input, workflow.content_of)
+    fields = fields_of(workflow.schema, workflow.has_present_rules, in_words=True)
+    return Form(fields, workflow.read_input, workflow.content_of)
 
 
 def answer_form(task: InboxTask) -> Form:

@@ -22,6 +22,7 @@ from littlehorse._web.dashboard.forms.agent_forms import has_literal_notes, show
 from littlehorse._web.dashboard.forms.answers import basis_of
 from littlehorse._web.dashboard.forms.display import describe_fields
 from littlehorse._web.dashboard.forms.markdown import Element, parse_markdown, plain_text
+from littlehorse._web.dashboard.forms.refused_answers import refusal_of_answer
 from littlehorse._web.dashboard.forms.signatures import (
     changed_values,
     comments_of,
@@ -31,7 +32,7 @@ from littlehorse._web.dashboard.forms.signatures import (
     signed_values,
 )
 from littlehorse._web.dashboard.json_view import LIST_TEXT_MAX, to_milliseconds
-from littlehorse._web.dashboard.permitted import closed_pages
+from littlehorse._web.dashboard.permitted import closed_actions, closed_pages
 from littlehorse._web.dashboard.query import Query
 from littlehorse._web.dashboard.response import RequestError
 from littlehorse._web.dashboard.rows import title_value
@@ -65,6 +66,7 @@ def view_profile(client: ServerClient, _query: Query) -> dict[str, Any]:
         "mayReadAll": profile.may_read_all_tasks,
         "mayActForOthers": profile.may_act_for_others,
         "closedPages": closed_pages(profile, [*acls, *principal.global_acls.acls]),
+        "closedActions": closed_actions(profile, [*acls, *principal.global_acls.acls]),
         "mayReadRuns": profile.may_read_runs,
         "tokenGroups": list(profile.token_groups),
         "hasOmittedGroups": profile.has_omitted_groups,
@@ -95,7 +97,8 @@ def view_one(client: ServerClient, query: Query) -> dict[str, Any]:
     found: InboxTask = client.call_admin(RPC.GetInboxTask, id)
     task = found.task
     shown = shown_task(found)
-    notes, reason = _notes_and_reason(found, shown.notes)
+    notes, remark = _notes_and_reason(found, shown.notes)
+    refusal = refusal_of_answer(remark, shown.form.fields)
     fields = describe_fields(shown.form, shown.saved, has_files=True)
     handed_over = handed_over_fields(found)
     for field in fields:
@@ -106,7 +109,8 @@ def view_one(client: ServerClient, query: Query) -> dict[str, Any]:
         "about": list(signed_values(found)) if found.has_recorded_values else card["about"],
         "notes": shown.notes,
         "markdown": [Element(tag="p", parts=[notes])] if has_literal_notes(task) else parse_markdown(notes),
-        "reason": reason,
+        "reason": refusal.text,
+        "problems": refusal.problems,
         "fields": fields,
         "basis": basis_of(task.results),
         "comments": comments_of(task),
@@ -159,6 +163,7 @@ def _task(found: InboxTask) -> dict[str, Any]:
         "hint": hint if len(hint) <= LIST_TEXT_MAX else f"{hint[:LIST_TEXT_MAX]}…",
         "about": [title_value(it.name, it.value) for it in found.title_values if not has_file(it.value)],
         "resultTexts": list(found.result_texts),
+        "deputy": found.deputy,
         "sender": found.hand_over.sender,
         "refusedAuthor": found.refused_answer.user,
         "repeatedAs": found.repeated_as,

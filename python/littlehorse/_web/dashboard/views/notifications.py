@@ -28,6 +28,7 @@ def _channel(channel: NotificationChannel) -> dict[str, Any]:
         "target": channel.target,
         "format": channel.format,
         "smtp": channel.smtp,
+        "tokenUrl": channel.oauth_token_url,
         "sender": channel.sender,
         "topics": list(channel.topics),
         "quiet": channel.quiet_hours,

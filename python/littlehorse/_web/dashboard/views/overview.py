@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import time
-from collections import defaultdict
+from collections import Counter, defaultdict
+from collections.abc import Iterable
 from pathlib import PurePath
 from typing import Any
 
@@ -12,13 +13,14 @@ from littlehorse._connection.admin.admin_pb2 import (
     CountWfRunsResponse,
     FailureCount,
     ListFailedHandlersRequest,
+    WfRunCount,
 )
 from littlehorse._connection.admin.run_outcome_pb2 import OriginalFailure
 from littlehorse._connection.reads import PERMISSION_DENIED, if_permitted
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs import failed_handlers
 from littlehorse._runs.calls.statements import Statements
-from littlehorse._runs.fallback.names import is_job_workflow, node_title
+from littlehorse._runs.fallback.names import is_job_workflow, node_title, queue_title
 from littlehorse._runs.fallback.tracebacks import place_in_task
 from littlehorse._runs.story.outcome import outcome_of
 from littlehorse._runs.story.program import Program
@@ -40,7 +42,7 @@ from littlehorse._web.dashboard.run_pages import fetch_page, first_day_ms
 from littlehorse._web.dashboard.server_client import ServerClient
 from littlehorse._web.dashboard.views import repairs, servers
 from littlehorse._web.dashboard.views.limits import name_limits
-from littlehorse._web.dashboard.views.tasks import abandoned, outage_row, outages, paused
+from littlehorse._web.dashboard.views.tasks import abandoned, failing_tasks, outage_row, outages, paused
 from littlehorse.model import (
     ERROR,
     EXCEPTION,
@@ -71,6 +73,8 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
     workflow, which is a result and no incident. `failed` counts neither, nor the `parents` of a cause: runs that failed
     only because their child did. `share` belongs to the first of the `failures`. `failedEarlier` counts the runs
     that failed before these `days`, and that still exist. The `outage` of a cause is its place in `failing`.
+    A known cause `hasFailedSince` its acknowledgement if later runs wait for a rescue, which the retention spares.
+    `retrying` names the tasks whose failed attempts are being repeated, but are no outage so far.
     """
     cluster = if_permitted(lambda: servers.fetch(client), otherwise=None)
     if cluster is not None and cluster.stopped_shards and len(cluster.stopped_shards) == len(cluster.shards):
@@ -95,16 +99,18 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
     waiting, recent = _waiting(client), _recent(client)
     name_limits(client, waiting + recent)
     versions = failing_versions(counted)
-    failing = outages(client)
+    attempts = failing_tasks(client)
+    failing = outages(attempts)
     recently_failed = sum(part.runs.get("ERROR", 0) for part in (*counted.counts, *counted.late_failures))
-    ever: CountWfRunsResponse = client.call_admin(RPC.CountWfRuns, CountWfRunsRequest(all_days=True))
 
     def row(incident: Incident) -> dict[str, Any]:
         cause = incident.cause
         return cause_row(cause) | {
             "bug": _bug(client, cause),
+            "isOfCleanup": _is_of_cleanup(client, cause),
             "isJob": is_job_workflow(cause.wf_spec, cause.step),
             "isCurrent": is_current(cause, now),
+            "hasFailedSince": cause.HasField("acknowledged_ms") and cause.last_ms > cause.acknowledged_ms,
             "outage": next(
                 (at for at, it in enumerate(failing) if it.has_ended_runs(cause.step, cause.last_message)), None
             ),
@@ -117,7 +123,7 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
         - sum(it.cause.runs for it in known)
         - counted.taken_over
         - sum(parent.runs for it in errors for parent in it.parents),
-        "failedEarlier": max(sum(part.runs.get("ERROR", 0) for part in ever.counts) - recently_failed, 0),
+        "failedEarlier": _failed_earlier(client, counted, first_day),
         "failures": [row(it) for it in first_of(failures, CAUSES_MAX, "causes of failures")],
         "share": _share(client, failures[0].cause, counted, first_day) if failures else None,
         "known": [row(it) for it in known],
@@ -129,6 +135,7 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
         "queues": [queue for queue in queues or () if queue["name"] not in paused_names],
         "paused": paused_queues,
         "failing": [outage_row(client, it) for it in failing],
+        "retrying": [queue_title(it.task) for it in attempts.retrying],
         "handlers": _failed_handlers(client, first_day),
         "halted": fetch_page(client, SearchWfRunRequest(status=HALTED), _OLDEST).rows,
         "waiting": waiting,
@@ -141,7 +148,41 @@ def _needs_person(found: dict[str, Any]) -> bool:
     """Returns whether anything will stay as it is unless somebody acts (08/E-8270)."""
     problems = "failedEarlier", "servers", "queues", "paused", "failing", "handlers", "halted"
     has_idle_repair = any(repair["state"] not in ("tries", "works") for repair in found["repairs"])
-    return found["failed"] > 0 or has_idle_repair or any(found[name] for name in problems)
+    has_failed = found["failed"] > 0 or any(cause["hasFailedSince"] for cause in found["known"])
+    return has_failed or has_idle_repair or any(found[name] for name in problems)
+
+
+def _failed_earlier(client: ServerClient, recent: CountWfRunsResponse, first_day: int) -> int:
+    """Counts the runs that failed before `first_day`.
+
+    The totals of all days only select the workflows that are read by day. They are newer than `recent`, so the
+    difference also has the runs that have failed in between.
+    """
+
+    def count(request: CountWfRunsRequest) -> Iterable[WfRunCount]:
+        response: CountWfRunsResponse = client.call_admin(RPC.CountWfRuns, request)
+        return response.counts
+
+    ever, of_recent_days = _errors(count(CountWfRunsRequest(all_days=True))), _errors(recent.counts)
+    names = [name for name in ever if ever[name] not in (0, of_recent_days[name])]
+    days = [part for name in names for part in count(CountWfRunsRequest(wf_spec=name)) if part.day_ms < first_day]
+    return (_errors(days) - _errors(recent.late_failures)).total()
+
+
+def _errors(parts: Iterable[WfRunCount]) -> Counter[str]:
+    """Returns the number of failed runs by workflow."""
+    found = Counter[str]()
+    for part in parts:
+        found[part.wf_spec] += part.runs.get("ERROR", 0)
+    return found
+
+
+def _is_of_cleanup(client: ServerClient, cause: FailureCount) -> bool:
+    """Returns whether the latest run of a cause that needs a person was cancelled, and has failed to clean up."""
+    if cause.status != ERROR or cause.HasField("acknowledged_ms"):
+        return False
+    run = client.find(RPC.GetWfRun, run_id_of(cause.last_run), PERMISSION_DENIED)
+    return run is not None and outcome_of(run).is_of_cleanup
 
 
 def _bug(client: ServerClient, cause: FailureCount) -> dict[str, str] | None:

@@ -18,7 +18,7 @@ from littlehorse._connection.admin.repair_outcome import is_incomplete
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations.rerun.relatives import Relative, omission, relatives_of
 from littlehorse._runs.fallback.names import node_title
-from littlehorse._runs.story.outcome import outcome_of
+from littlehorse._runs.story.outcome import outcome_of, root_failure
 from littlehorse._text.run_ids import run_id_of, run_name
 from littlehorse._web.dashboard.gaps import first_of, note_gap
 from littlehorse._web.dashboard.json_view import LIST_TEXT_MAX, to_json_value
@@ -97,12 +97,18 @@ def view_plan(client: ServerClient, query: Query) -> dict[str, Any]:
         oldest = rescue_choices(client.call, found[-1].found.wf_run)
         ways["isOutdated"] = oldest is not None and oldest.to_json()["isOutdated"]
     return ways | {
+        "hasNothingToSkip": choices is not None and choices.plan.has_nothing_to_skip and _has_one_cause(found),
         "count": len(found),
         "isMore": bool(page.bookmark) and not needs_ids,
         "rows": [run.row() for run in found[:MOST]],
         "runs": [run_name(it.found.wf_run.id) for it in reversed(found)] if needs_ids else None,
         "wereRerun": sum(reason == "done" for reason in omissions.values()),
     }
+
+
+def _has_one_cause(runs: list[ListedRun]) -> bool:
+    failures = (root_failure(run.found.wf_run) for run in runs)
+    return len({failure and failure.cause_id for failure in failures}) == 1
 
 
 def _is_taken_over(run: ListedRun) -> bool:

@@ -80,6 +80,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
         "stands": waits[:_WAITS_MAX],
         "handlers": [wait_reason_row(it) for it in handled_events(story)[:_WAITS_MAX]],
         "rescue": _rescue(client, run) if story.status in ("ERROR", "EXCEPTION") else None,
+        "hasFailedCleanup": story.outcome.is_of_cleanup,
         "others": max(0, len(waits) - _WAITS_MAX),
         "threads": [_thread(_with_editable_values(client, run, thread), program) for thread in story.threads],
         "positions": [

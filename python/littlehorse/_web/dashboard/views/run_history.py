@@ -27,7 +27,7 @@ from littlehorse._web.dashboard.json_view import DETAIL_TEXT_MAX, LIST_TEXT_MAX,
 from littlehorse._web.dashboard.query import Query
 from littlehorse._web.dashboard.rescue_choices import is_outdated
 from littlehorse._web.dashboard.server_client import ServerClient
-from littlehorse.client.catalog.signature_export import Selection, answer_texts, read_page
+from littlehorse.client.catalog.signature_export import Selection, answer_texts, read_stored
 from littlehorse.model import ListUserTaskRunRequest, NodeRunId, UserTaskRun, VariableValue, WfRunId, WfSpecId
 
 _OPEN = ("STARTING", "RUNNING", "HALTING", "HALTED")
@@ -136,7 +136,7 @@ def _count_exported(client: ServerClient, id: WfRunId, most: int) -> int | None:
     """Counts the export's signatures, with those of child runs and earlier generations; None if it is forbidden."""
     with ignoring(PERMISSION_DENIED):
         with ignoring(NOT_FOUND):
-            return len(read_page(client.call, Selection(run=id), limit=most).signatures)
+            return len(read_stored(client.call, Selection(run=id), b"", most)[0])
         return 0
     return None
 

@@ -31,6 +31,8 @@ class SignatureRow(TypedDict):
     """The values that operators had changed before this signature. Its form may have shown the old ones."""
     deployedAfter: list[str]
     """The workflows that have run on another version after this signature, without a migration."""
+    laterCalls: str
+    """Says which seen value each later argument equals, and which ones no call has got."""
 
 
 def view(client: ServerClient, query: Query) -> dict[str, object]:
@@ -59,4 +61,5 @@ def _row(signature: ExportedSignature) -> SignatureRow:
         isChanged=bool(signature["is_changed_after_signature"]),
         changedBefore=list(dict.fromkeys(earlier)),
         deployedAfter=list(dict.fromkeys(deployed)),
+        laterCalls=signature["later_calls_summary"],
     )

@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 import json
+import time
 from collections import Counter
 from collections.abc import Iterator
+from dataclasses import dataclass
 from typing import Any
 
-from littlehorse._connection.admin.admin_pb2 import ListOldestTasksResponse, SumTaskMetricsResponse
+from littlehorse._connection.admin.admin_pb2 import ListOldestTasksResponse, SumTaskMetricsResponse, TaskRunRow
 from littlehorse._connection.admin.owners import Owners
-from littlehorse._connection.admin.task_queue_pb2 import ListFailingTasksRequest
+from littlehorse._connection.admin.task_queue_pb2 import ListFailingTasksRequest, ListFailingTasksResponse
 from littlehorse._connection.reads import PERMISSION_DENIED
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_extensions import COMPUTING_TASK
 from littlehorse._runs.fallback.names import queue_title
 from littlehorse._runs.outages import Outage, outages_of
+from littlehorse._runs.unserved_queues import shortage_of
 from littlehorse._text.run_ids import run_id_of
 from littlehorse._values.schemas.annotations import annotation_text
 from littlehorse._web.dashboard.gaps import first_of, first_results, note_gap
@@ -35,6 +38,9 @@ from littlehorse.model import (
     TaskDef,
     TaskDefId,
     TaskMetrics,
+    TaskRun,
+    TaskRunId,
+    TaskStatus,
 )
 
 # Maximum number of TaskDefs per page. Each costs one or two calls.
@@ -60,7 +66,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
         queue["lately"] = _recent_results(metrics.sums.get(queue["name"], TaskMetrics()))
     return {
         "queues": [it for it in found if it["name"] == name or not _is_unused_fallback(it)],
-        "failing": [outage_row(client, it) for it in outages(client)],
+        "failing": [outage_row(client, it) for it in outages(failing_tasks(client))],
         "task": _task(client, name) if name else None,
         "limits": [row for row in all_limits if not row["isPause"]],
         "values": limits.values(client, limit) if limit else [],
@@ -79,17 +85,21 @@ def queues(client: ServerClient) -> list[dict[str, Any]]:
 
 
 def abandoned(client: ServerClient) -> list[dict[str, Any]]:
-    """Returns the queues with waiting tasks but without workers. Empty queues cost only one call each."""
-    return [
-        _queue(client, name, waiting) for name, waiting in _lengths(client) if waiting and not _workers(client, name)
-    ]
+    """Returns the queues whose tasks no worker takes. Empty queues cost only one call each."""
+    found = (_queue(client, name, waiting) for name, waiting in _lengths(client) if waiting)
+    return [queue for queue in found if queue["isUnserved"]]
 
 
-def outages(client: ServerClient) -> list[Outage]:
-    """Returns the tasks that keep failing, by cause. Their runs still retry them, so no list of failures has them."""
+def failing_tasks(client: ServerClient) -> ListFailingTasksResponse:
+    """Returns the tasks with failed attempts. Their runs still retry them, so no list of failures has them."""
     found = client.call_admin(RPC.ListFailingTasks, ListFailingTasksRequest())
     if found.is_partial:
         note_gap("Not all tasks have been examined for failing attempts yet.")
+    return found
+
+
+def outages(found: ListFailingTasksResponse) -> list[Outage]:
+    """Returns the tasks that keep failing, by cause."""
     return first_of(outages_of(found.tasks), _FAILING_MAX, "causes for which tasks keep failing")
 
 
@@ -141,11 +151,15 @@ def _add_limits(client: ServerClient, queue: dict[str, Any], all_limits: list[di
 def _lengths(client: ServerClient) -> Iterator[tuple[str, int]]:
     """Yields the number of waiting tasks by TaskDef."""
     for id in first_results(client, RPC.SearchTaskDef, SearchTaskDefRequest(), TASK_DEFS_MAX, "task queues"):
-        request = CountTaskRunRequest(task_def_name=id.name, status=TASK_SCHEDULED)
-        yield id.name, client.call(RPC.CountTaskRun, request).value
+        yield id.name, _length(client, id.name)
+
+
+def _length(client: ServerClient, name: str) -> int:
+    return client.call(RPC.CountTaskRun, CountTaskRunRequest(task_def_name=name, status=TASK_SCHEDULED)).value
 
 
 def _queue(client: ServerClient, name: str, waiting: int) -> dict[str, Any]:
+    shortage = shortage_of(_RemoteQueue(client, name), time.time_ns() // 1_000_000) if waiting else None
     return {
         "name": name,
         "title": queue_title(name),
@@ -153,14 +167,42 @@ def _queue(client: ServerClient, name: str, waiting: int) -> dict[str, Any]:
         "waiting": waiting,
         "oldest": _oldest(client, name) if waiting else None,
         "workers": _workers(client, name),
+        "isUnserved": shortage is not None,
+        "declineReason": shortage.decline_reason if shortage else "",
     }
+
+
+@dataclass(frozen=True, slots=True)
+class _RemoteQueue:
+    """The `QueueReads` of a task, with the rights of the user."""
+
+    client: ServerClient
+    name: str
+
+    def first(self, status: TaskStatus) -> TaskRunRow | None:
+        return _first(self.client, self.name, status)
+
+    def task_run(self, id: TaskRunId) -> TaskRun | None:
+        return self.client.find(RPC.GetTaskRun, id, PERMISSION_DENIED)
+
+    def has_workers(self) -> bool:
+        return bool(_workers(self.client, self.name))
+
+    def has_ready_tasks(self) -> bool:
+        return _length(self.client, self.name) > 0
+
+
+def _first(client: ServerClient, name: str, status: TaskStatus) -> TaskRunRow | None:
+    """Returns the oldest task with a status."""
+    request = SearchTaskRunRequest(task_def_name=name, status=status, limit=1)
+    found: ListOldestTasksResponse = client.call_admin(RPC.ListOldestTasks, request)
+    return found.rows[0] if found.rows else None
 
 
 def _oldest(client: ServerClient, name: str) -> int | None:
     """Returns when the oldest waiting task was scheduled."""
-    request = SearchTaskRunRequest(task_def_name=name, status=TASK_SCHEDULED, limit=1)
-    found: ListOldestTasksResponse = client.call_admin(RPC.ListOldestTasks, request)
-    return found.rows[0].scheduled_ms if found.rows else None
+    first = _first(client, name, TASK_SCHEDULED)
+    return None if first is None else first.scheduled_ms
 
 
 def _workers(client: ServerClient, name: str) -> list[dict[str, Any]]:
@@ -204,12 +246,11 @@ def _task(client: ServerClient, name: str) -> dict[str, Any]:
     definition: TaskDef = client.call(RPC.GetTaskDef, TaskDefId(name=name))
     search = SearchWfSpecRequest(task_def_name=name)
     workflows = first_results(client, RPC.SearchWfSpec, search, _USED_BY_MAX, "workflow versions that use this task")
-    pending = SearchTaskRunRequest(task_def_name=name, status=TASK_PENDING, limit=1)
     return {
         "name": name,
         "description": definition.description,
         "created": to_milliseconds(definition.created_at),
         "inputs": _inputs(client, definition),
         "workflows": sorted({id.name for id in workflows}),
-        "hasRetries": bool(client.call_admin(RPC.ListOldestTasks, pending).rows),
+        "hasRetries": _first(client, name, TASK_PENDING) is not None,
     }

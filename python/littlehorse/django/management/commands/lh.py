@@ -81,6 +81,6 @@ def _for_project(words: list[str]) -> list[str]:
         if not is_loopback(address):
             raise SystemExit(f"lh: dev starts a server on this machine, but the project uses the one at {address}.")
         return [*command, PROJECT, f"--listen={address}", *options]
-    if words[:2] == ["schedules", "create"]:
+    if words[:2] == ["schedules", "create"] and not any(word.startswith("--time-zone") for word in words):
         return [*words[:2], f"--time-zone={settings.TIME_ZONE}", *words[2:]]
     return words

@@ -348,6 +348,11 @@ class Masks:
         """Returns whether a value is masked that may derive from these sources, whichever of their fields it has."""
         return bool(self._sources) and (self._derives_from_masked(sources) or self._has_masked_text(value))
 
+    def hides_parts(self, variable: str | None, parts: object) -> bool:
+        """Returns whether parts of a variable may be masked. `variable` is None for one of a helper."""
+        sources = None if variable is None else self._flows["variables"].get(variable)
+        return "columns" in self._notes or variable in self._sources or self._hides(lambda _: sources, parts)
+
     def on_masked_result(self, node: str) -> None:
         """Records that the worker has added a masked value to the result of an operation."""
         self._add(self.source_of(node))

@@ -6,7 +6,7 @@ import dataclasses
 import gc
 import hashlib
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from decimal import Decimal
 from types import CellType, FunctionType, ModuleType
 from typing import Any
@@ -21,6 +21,8 @@ WHOLE = "[]"
 UNREADABLE = "unreadable"
 """Takes the place of the digest of a value that has gone, or that no form could show."""
 
+NUMBERS = (int, float, Decimal)
+
 _PARTS_MAX = 128
 """Number of the parts of a value that have digests, the outermost first. Each signature stores them."""
 _IMMUTABLE = (type(None), bool, int, float, str, bytes, Decimal)
@@ -29,11 +31,12 @@ _IMMUTABLE = (type(None), bool, int, float, str, bytes, Decimal)
 Keys = tuple[str | int, ...]
 
 
-def _digest(data: object) -> str:
+def digest_of(data: object) -> str:
+    """Returns the digest of JSON data."""
     return hashlib.sha256(json.dumps(data, sort_keys=True).encode()).hexdigest()[:32]
 
 
-_TRIVIAL = frozenset(map(_digest, (None, True, False, "", [], {})))
+TRIVIAL = frozenset(map(digest_of, (None, True, False, "", [], {})))
 """Digests of the values that are too common to show that one variable is a copy of another."""
 
 
@@ -46,7 +49,17 @@ def digests_of(data: object) -> Digests:
             if len(parts) == _PARTS_MAX:
                 break
             parts.append(((*keys, key), item))
-    return {json.dumps(keys): _digest(part) for keys, part in parts}
+    return {json.dumps(keys): digest_of(part) for keys, part in parts}
+
+
+def is_decimal(data: object) -> bool:
+    """Returns whether JSON data is the text of a number other than zero, as for a Decimal."""
+    return isinstance(data, str) and data.removeprefix("-").replace(".", "", 1).isdecimal() and float(data) != 0
+
+
+def is_partial(digests: Digests) -> bool:
+    """Returns whether a value may have parts without digests."""
+    return len(digests) == _PARTS_MAX
 
 
 def digests_of_value(value: object) -> Digests:
@@ -60,7 +73,7 @@ def digests_of_value(value: object) -> Digests:
 def keys_of(digests: Digests, wanted: str) -> Iterator[Keys]:
     """Yields where a value has the part with this digest. A trivial value counts only as the whole."""
     for keys, digest in digests.items():
-        if digest == wanted and (keys == WHOLE or wanted not in _TRIVIAL):
+        if digest == wanted and (keys == WHOLE or wanted not in TRIVIAL):
             yield tuple(json.loads(keys))
 
 
@@ -97,6 +110,14 @@ def _is_same_object(first: object, second: object) -> bool:
     return first is second or (type(first) is type(second) and isinstance(first, _IMMUTABLE) and first == second)
 
 
+def is_reassigned(binding: Binding) -> bool:
+    """Returns whether the variable of a binding has got another object since the latest comparison."""
+    try:
+        return bool(binding.objects) and not _is_same_object(binding.cell.cell_contents, binding.objects[0])
+    except ValueError:
+        return False
+
+
 def compare(binding: Binding, is_by_handler: bool) -> bool:
     """Updates `latest`, and returns whether the value has changed since the previous comparison.
 
@@ -112,11 +133,20 @@ def compare(binding: Binding, is_by_handler: bool) -> bool:
     if objects and before and isinstance(objects[-1], _IMMUTABLE) and _is_same_object(before[-1], objects[-1]):
         return False
     try:
-        digest = _digest(present_data(binding))
+        digest = digest_of(present_data(binding))
     except Exception:
         digest = UNREADABLE
     previous, binding.latest = binding.latest, digest
     return digest != previous
+
+
+def signatures_of(found: Iterable[Binding]) -> list[list[Binding]]:
+    """Groups signed bindings by their forms."""
+    forms: dict[str, list[Binding]] = {}
+    for binding in found:
+        if binding.signed is not None:
+            forms.setdefault(binding.signed["watch_id"], []).append(binding)
+    return list(forms.values())
 
 
 def narrowed(handed: Binding, signed: Digests) -> Iterator[Binding]:
@@ -132,6 +162,12 @@ def covers(outer: Binding, inner: Binding) -> bool:
     """Returns whether the value of one binding is that of another, or contains it."""
     path = (*outer.fields, *outer.keys)
     return outer.cell is inner.cell and (*inner.fields, *inner.keys)[: len(path)] == path
+
+
+def is_in_source(watch: Watch, binding: Binding) -> bool:
+    """Returns whether a signed value is still a part of a variable that it may have come from, like an item."""
+    sources = (watch.relatives.get(name, {}) for name in binding.relatives if name in binding.sources)
+    return any(is_partial(it) or any(keys_of(it, binding.digests[WHOLE])) for it in sources)
 
 
 def _reachable(roots: Sequence[object]) -> set[int]:
@@ -152,7 +188,10 @@ def forget_unreachable(watch: Watch, loop: Loop) -> None:
     watch.bindings = [
         binding
         for binding in watch.bindings
-        if binding.has_changed or any(id(part) in seen for part in (binding.cell, *binding.objects))
+        if binding.has_changed
+        or any(id(part) in seen for part in (binding.cell, *binding.objects))
+        or any(it.is_item for it in binding.deviations)
+        or is_in_source(watch, binding)
     ]
 
 
@@ -165,7 +204,11 @@ def after_migration(loop: Loop) -> None:
     """Renews the digests of a run that has moved, because an edit of a class is no change of a value (06/E-6505)."""
     watch = watch_of(loop)
     of_calls = (binding for call in watch.calls for binding in (*call.bindings, *call.outer)) if watch else ()
-    for binding in (*watch.bindings, *of_calls) if watch else ():
+    if watch is not None:
+        cells = {} if loop.frame is None else loop.frame.cells()
+        present = (Binding(name, cells[name], (), 0, 0) for name in watch.relatives if name in cells)
+        watch.relatives = {binding.name: present_digests(binding) for binding in present}
+    for binding in (*watch.bindings, *watch.earlier_rounds, *of_calls) if watch else ():
         if binding.latest != UNREADABLE and present_digests(binding)[WHOLE] == UNREADABLE:  # its field was renamed
             binding.fields, binding.keys, binding.round_depth = (), (), None
         if binding.has_changed:

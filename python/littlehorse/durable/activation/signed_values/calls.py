@@ -6,7 +6,6 @@ import dataclasses
 import hashlib
 import json
 from collections.abc import Iterator
-from functools import cached_property
 from types import CellType
 from typing import TypedDict
 
@@ -14,6 +13,7 @@ from littlehorse._connection.admin.workflow_activation_pb2 import ActivationResu
 from littlehorse._definitions.spec_extensions import RETURN_NODE
 from littlehorse.durable.activation.signed_values import bindings, forms
 from littlehorse.durable.activation.signed_values.bindings import WHOLE
+from littlehorse.durable.activation.signed_values.detours import Argument, Detour, find_detours, is_steered
 from littlehorse.durable.activation.signed_values.watcher import Watcher
 from littlehorse.durable.activation.steps import MAIN_BRANCH
 from littlehorse.durable.format.nodes import CHILD, RENEW, SEND, START, TASK
@@ -50,23 +50,12 @@ class _Passed(TypedDict):
     for_parent: list[SignedValue]
 
 
-@dataclasses.dataclass
-class _Argument:
-    name: str
-    value: object
-    sources: set[str]
-
-    @cached_property
-    def digests(self) -> Digests:
-        return bindings.digests_of_value(self.value)
-
-
-def _arguments(watcher: Watcher, call: Call, node: str) -> list[_Argument]:
+def _arguments(watcher: Watcher, call: Call, node: str) -> list[Argument]:
     given = call.args or ()
     names = ["content"] if call.kind == SEND else [name for name, *_ in call.target.parameters]
     extra = (("", value) for value in given[len(names) :] if call.kind != SEND)
     named = (*zip(names, given, strict=False), *extra, *(call.kwargs or {}).items())
-    return [_Argument(name, value, set(watcher.sources_of_argument(node, name))) for name, value in named]
+    return [Argument(name, value, set(watcher.sources_of_argument(node, name))) for name, value in named]
 
 
 def check_call(watcher: Watcher, call: Call, node: str) -> None:
@@ -79,34 +68,54 @@ def _passed_with(watcher: Watcher, call: Call, node: str) -> bytes:
     watch, arguments = watcher.watch, _arguments(watcher, call, node)
     for binding in watch.bindings:
         watcher.compare(binding, watcher.running_event(binding))
+    watcher.compare_relatives()
     if (record := watcher.call_of(call)) is not None:
         record.operation = scope.loop.count + 1
+    # A child or the next generation may have the value signed again.
+    may_sign = record is not None or call.kind == RENEW
+    found = find_detours(watcher, node, arguments, may_sign)
+    detours = [it for it in found if _report_detour(watcher, it) and not may_sign]
     if call.kind == RENEW:
         inputs = [it for binding in watch.bindings for it in _renewed(watcher, binding, arguments)]
         return _encoded(inputs, watch.for_parent)
     inputs, refused = [], []
     for binding in watch.bindings:
         users = [it for it in arguments if binding.has_changed and _uses_change(watcher, binding, it)]
-        if users and binding.cause and _change_digest(binding) in watcher.request.overridden_values:
+        if record is None and binding.has_changed and binding.cause and is_steered(watcher, binding, node):
+            users = users or [Argument("", None, set())]
+        is_void = bool(binding.cause) and not binding.is_rejected
+        if users and is_void and _change_digest(binding) in watcher.request.overridden_values:
             _report_late(watcher, binding)
             bindings.accept_present(binding)
+            binding.deviations = ()
         elif users and record is not None:  # the child may have it signed again
             inputs += [_input(binding, it, keys) for it in users for keys in _places(it, binding.latest)]
-            refused += [binding] if binding.cause and not all(_places(it, binding.latest) for it in users) else []
+            refused += [binding] if is_void and not all(_places(it, binding.latest) for it in users) else []
         elif users and not (binding.is_unreported and node in watcher.program.facts.get("before_forms", ())):
             _report_late(watcher, binding)
-            refused += [binding] if binding.cause else []
+            refused += [binding] if is_void else []
         for argument in arguments:
             if not argument.sources.isdisjoint((*binding.sources, binding.form_source)):
                 binding.is_used = True
+                if not binding.is_past and node not in binding.nodes:
+                    binding.nodes += (node,)
                 places = _places(argument, binding.digests[WHOLE]) if call.kind == CHILD else ()
                 inputs += [_input(binding, argument, keys) | {"cause": ""} for keys in places]
-    if refused:
-        raise _refusal(call, refused)
+    if refused or detours:
+        raise _refusal(call, [*(Detour(it, is_certain=True) for it in refused), *detours])
     return _encoded(inputs, [])
 
 
-def _places(argument: _Argument, digest: str) -> list[bindings.Keys]:
+def _report_detour(watcher: Watcher, detour: Detour) -> bool:
+    """Adds a detour to the changes of its signature. Returns whether the call must be refused."""
+    binding = detour.binding
+    assert binding.signed is not None
+    watcher.report(binding, binding.signed["watch_id"], binding.name, "" if detour.is_outdated else binding.cause)
+    is_overridden = _change_digest(binding) in watcher.request.overridden_values
+    return detour.is_certain and not binding.is_rejected and not is_overridden
+
+
+def _places(argument: Argument, digest: str) -> list[bindings.Keys]:
     return list(bindings.keys_of(argument.digests, digest)) if argument.name else []
 
 
@@ -115,7 +124,7 @@ def _report_late(watcher: Watcher, binding: Binding) -> None:
         watcher.report(binding, binding.signed["watch_id"], binding.signed["name"], binding.cause)
 
 
-def _uses_change(watcher: Watcher, binding: Binding, argument: _Argument) -> bool:
+def _uses_change(watcher: Watcher, binding: Binding, argument: Argument) -> bool:
     """Returns whether an argument may have or derive from the new value of a binding."""
     events = watcher.arrived_sources(binding).keys()
     if variable := watcher.variable_of(binding):
@@ -151,17 +160,25 @@ def _change_digest(binding: Binding) -> str:
     return hashlib.sha256(f"{binding.signed['signer']} {binding.digests[WHOLE]} {binding.latest}".encode()).hexdigest()
 
 
-def _refusal(call: Call, refused: list[Binding]) -> UnsignedCall:
+def _refusal(call: Call, detours: list[Detour]) -> UnsignedCall:
+    refused = [it.binding for it in detours]
     first, callee = refused[0], getattr(call.target, "__name__", call.target)
     assert first.signed is not None
+    signer, shown = first.signed["signer"], first.signed["name"]
+    if detours[0].is_outdated:
+        reason = f"{first.name} comes from a value that {shown} had before {signer} signed it"
+    else:
+        reason = f"{first.name} was changed by {first.cause} after {signer} had signed it"
+        if detours[0].is_relative:
+            reason = f"{first.name} was changed by {first.cause}, but {signer} has signed {shown} without that change"
     return UnsignedCall(
-        f"{first.name} was changed by {first.cause} after {first.signed['signer']} had signed it, so {callee} was not "
-        "called with it. Rerun from the signed form, or rescue the run with --override-signatures",
+        f"{reason}, so {callee} was not called with it. Start a new run, rerun from before {signer}'s form, or rescue "
+        "the run with --override-signatures",
         {_change_digest(binding): binding.signed["name"] for binding in refused if binding.signed},
     )
 
 
-def _input(binding: Binding, argument: _Argument, keys: bindings.Keys) -> _SignedInput:
+def _input(binding: Binding, argument: Argument, keys: bindings.Keys) -> _SignedInput:
     assert binding.signed is not None
     return _SignedInput(
         parameter=argument.name,
@@ -173,7 +190,7 @@ def _input(binding: Binding, argument: _Argument, keys: bindings.Keys) -> _Signe
     )
 
 
-def _renewed(watcher: Watcher, binding: Binding, arguments: list[_Argument]) -> Iterator[_SignedInput]:
+def _renewed(watcher: Watcher, binding: Binding, arguments: list[Argument]) -> Iterator[_SignedInput]:
     """Yields where the next generation has a signed value, or what has taken its place."""
     variable = watcher.variable_of(binding)
     for argument in arguments:

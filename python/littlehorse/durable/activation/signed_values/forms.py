@@ -10,8 +10,10 @@ from types import CellType
 
 from littlehorse._connection.admin.signed_forms_pb2 import DeclaredValue
 from littlehorse._connection.admin.workflow_activation_pb2 import OperationOutcome, UserTaskPrefill
+from littlehorse._runs.signatures import DECISION
 from littlehorse._text.run_ids import run_id_of
-from littlehorse.durable.activation.signed_values import bindings
+from littlehorse._values.classes import record_fields
+from littlehorse.durable.activation.signed_values import additions, bindings, relatives
 from littlehorse.durable.activation.signed_values.shown_values import declared_values
 from littlehorse.durable.activation.signed_values.watcher import Watcher
 from littlehorse.durable.format.flows import shown_argument
@@ -34,17 +36,25 @@ def running_form(watcher: Watcher) -> SigningCall | None:
 def open_form(watcher: Watcher, form: SigningCall, node: str, party: str, prefill: UserTaskPrefill) -> None:
     """Adds the values of a form that opens, and begins to watch them. Raises what `declared_values` raises."""
     is_declared = node in watcher.program.plan.shows
+    shown_before = {it.name: it for it in form.bindings if form.watch_id}
     if not is_declared and (titles := _title_bindings(watcher)) is not None:
         form.bindings = titles
     elif not is_declared:
         form.bindings, form.watch_id = [], ""  # the server compares these values instead
         return
+    watcher.compare_relatives()
     for binding in form.bindings:
         bindings.compare(binding, is_by_handler=False)
+        earlier = shown_before.get(binding.name)
+        earlier = earlier and dataclasses.replace(earlier)
         bindings.accept_present(binding)
         binding.since, binding.form_source = watcher.watch.clock, watcher.masks.source_of(node)
         if is_declared:
             binding.sources = watcher.sources_of_argument(node, shown_argument(binding.name))
+        binding.is_repeated = earlier.is_repeated if earlier else binding.form_source in watcher.watch.arrivals
+        if earlier is not None:
+            relatives.on_reopened(watcher, binding, earlier)
+        relatives.watch_relatives(watcher, binding, form.bindings)
     if is_declared:
         values = {it.name: objects_along(it.cell, it.fields, it.name)[-1] for it in form.bindings}
         for binding, declared in zip(form.bindings, declared_values(values), strict=True):
@@ -112,7 +122,15 @@ def accepts_answer(watcher: Watcher, operation: Operation, outcome: OperationOut
     return True
 
 
-def bind_signature(watcher: Watcher, signer: str) -> dict[str, object]:
+def is_rejection(answer: object) -> bool:
+    """Returns whether the only bool of an answer is a required decision, and says no (06/E-8119)."""
+    flags = [it for it in record_fields(type(answer)).values() if isinstance(getattr(answer, it.name, None), bool)]
+    if len(flags) != 1 or not flags[0].is_required or not DECISION.fullmatch(flags[0].name):
+        return False
+    return not getattr(answer, flags[0].name)
+
+
+def bind_signature(watcher: Watcher, signer: str, answer: object) -> dict[str, object]:
     """Binds the values of the running form, whose answer is valid. Returns them for its result."""
     form = running_form(watcher)
     if form is None or form.operation not in watcher.signed_objects:
@@ -129,14 +147,26 @@ def bind_signature(watcher: Watcher, signer: str) -> dict[str, object]:
             signer=signer,
             party=form.party,
             distinct=rules.distinct,
+            is_rejection=is_rejection(answer),
         )
-        added.append(dataclasses.replace(shown, signed=signed))
+        added.append(own := dataclasses.replace(shown, signed=signed))
         if shown.has_changed:  # another branch has run since the answer arrived
-            watcher.on_changed(added[-1], shown.cause)
-        added += bound_in_callers(watcher, signed, form.outer, shown.sources, shown.form_source)
+            watcher.on_changed(own, shown.cause)
+        added += (of_callers := bound_in_callers(watcher, signed, form.outer, shown.sources, shown.form_source))
+        for binding in of_callers:
+            _share_relatives(watcher, own, binding)
         remember_for_parent(watcher, [signed])
     add_bindings(watcher, added, rules.excluded)
     return watcher.signed_objects.pop(form.operation)
+
+
+def _share_relatives(watcher: Watcher, shown: Binding, of_caller: Binding) -> None:
+    """Moves the relatives of a helper's value to the caller's variable, whose binding outlasts the helper."""
+    if variable := watcher.variable_of(of_caller):
+        of_caller.relatives = {name: digest for name, digest in shown.relatives.items() if name != variable}
+        of_caller.deviations = tuple(it for it in shown.deviations if it.name != variable)
+        of_caller.copies, of_caller.is_repeated = shown.copies, shown.is_repeated
+        shown.relatives, shown.deviations = {}, ()
 
 
 def remember_for_parent(watcher: Watcher, values: Iterable[SignedValue]) -> None:
@@ -166,20 +196,32 @@ def bound_in_callers(
 def add_bindings(watcher: Watcher, added: list[Binding], excluded: Collection[str] = ()) -> None:
     """Adds the bindings of new signatures. Each signature takes the place of one void signature of its party."""
     watch = watcher.watch
-    for watch_id in dict.fromkeys(it.signed["watch_id"] for it in added if it.signed):
-        own = [it for it in added if it.signed and it.signed["watch_id"] == watch_id]
-        outdated = [old for old in watch.bindings if any(_replaces(new, old, excluded) for new in own)]
-        first = outdated[0].signed["watch_id"] if outdated and outdated[0].signed else ""
-        replaced = {old for old in outdated if old.signed and old.signed["watch_id"] == first}
-        watch.bindings = [old for old in watch.bindings if old not in replaced]
+    for own in bindings.signatures_of(added):
+        repeated = {
+            old: new for old in (*watch.bindings, *watch.earlier_rounds) for new in own if _repeats(new, old, excluded)
+        }
+        rejected = [it for it in watch.bindings if it in repeated and it.is_rejected]
+        void = [it for it in watch.bindings if it in repeated and (it.has_changed or it.is_inherited)]
+        void = next(iter(bindings.signatures_of(it for it in void if not it.is_rejected)), [])
+        rounds = [it for it in watch.earlier_rounds if it in repeated]
+        for old in (*(it for it in (*rejected, *void) if not it.is_past and (it.cause or it.is_rejected)), *rounds):
+            if (repeated[old].fields, repeated[old].keys) == (old.fields, old.keys):
+                relatives.add_outdated(watcher, repeated[old], old)
+        ended = {*void, *rounds, *(it for it in rejected if it.has_changed)}
+        watch.bindings = [it for it in watch.bindings if it not in ended]
+        watch.earlier_rounds = [it for it in watch.earlier_rounds if it not in ended]
+        additions.forget_shown(watch, own)
+    for binding in added:
+        binding.signed_at = watch.clock
     watch.bindings += added
     watcher.has_new_bindings = True
 
 
-def _replaces(new: Binding, old: Binding, excluded: Collection[str]) -> bool:
+def _repeats(new: Binding, old: Binding, excluded: Collection[str]) -> bool:
     """Returns whether a signature repeats an earlier one, instead of being the second of two that the code demands."""
     if new.signed is None or old.signed is None:
         return False
+    if old.is_rejected or new.is_rejected:  # any answer ends a rejection, and a rejection ends no approval
+        return old.is_rejected and bindings.covers(new, old)
     needs_both = old.signed["signer"] in excluded or "" != old.signed["distinct"] == new.signed["distinct"]
-    is_due = old.has_changed or old.is_inherited
-    return is_due and not needs_both and old.signed["party"] == new.signed["party"] and bindings.covers(new, old)
+    return not needs_both and old.signed["party"] == new.signed["party"] and bindings.covers(new, old)

@@ -7,6 +7,7 @@ since the binding was made. Any other change is the workflow's own.
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Iterable, Iterator, Mapping
 from types import CellType
 
@@ -14,7 +15,7 @@ from littlehorse._connection.admin.signed_forms_pb2 import ForcedChange, Signing
 from littlehorse._connection.admin.workflow_activation_pb2 import ActivationRequest, OperationOutcome
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.program import Program
-from littlehorse.durable.activation.signed_values import bindings
+from littlehorse.durable.activation.signed_values import bindings, relatives
 from littlehorse.durable.activation.signed_values.shown_values import variable_value
 from littlehorse.durable.format.nodes import ASK, HANDLE, RECEIVE
 from littlehorse.durable.machine.frames import Frame
@@ -28,6 +29,9 @@ from littlehorse.worker.calling.masked_texts import MASK
 
 CORRECTION = "a correction"
 """The cause of a change by an operator, who has needed an override for it."""
+
+_EARLIER_ROUNDS_MAX = 100
+"""Number of the latest signed values of earlier rounds that a run keeps. A loop over signers has fewer."""
 
 
 class Watcher:
@@ -77,12 +81,17 @@ class Watcher:
         self._calls[id(call)] = record
         self.watch.calls.append(record)
 
-    def begin_round(self, cells: Mapping[str, CellType]) -> None:
+    def begin_round(self, cells: Mapping[str, CellType], assigned: tuple[str, ...]) -> None:
         """See `Watching`. A change that the loop's own branch has made belongs to the round that has ended."""
         for name, cell in cells.items():
             fields = tuple(name.split(".")[1:])
             for binding in self._all_bindings():
                 if binding.cell is cell and binding.fields[: len(fields)] == fields:
+                    if binding.signed is not None and not binding.is_past:
+                        binding.is_past = True
+                        outdated = tuple(it for it in binding.deviations if it.is_outdated)
+                        earlier = dataclasses.replace(binding, deviations=outdated, assigned=assigned)
+                        self.watch.earlier_rounds = [*self.watch.earlier_rounds, earlier][-_EARLIER_ROUNDS_MAX:]
                     depth = binding.round_depth
                     binding.round_depth = len(fields) if depth is None else min(depth, len(fields))
         self.watch.bindings = [
@@ -115,26 +124,64 @@ class Watcher:
         event = (callback.event or scope.handlers[callback.branch]).partition("/")[0]
         for binding in list(self._all_bindings()):
             self.compare(binding)
+        relatives.compare(self)
         callback(*arguments)
+        relatives.compare(self, callback.branch, event or "an event")
         for binding in list(self._all_bindings()):
             self.compare(binding, "" if binding.branch == callback.branch else event or "an event")
 
-    def running_event(self, binding: Binding) -> str:
+    def compare_relatives(self) -> None:
+        """Compares the relatives of the bindings while a branch is running."""
+        relatives.compare(self, 0 if scope.task is None else scope.task.branch, self.running_event(None))
+
+    def running_event(self, binding: Binding | None) -> str:
         """Returns the event whose handler is running, unless that handler has made the binding."""
         task = scope.task
-        if task is None or task.branch == binding.branch or not (task.event or task.branch in scope.handlers):
+        if (
+            task is None
+            or (binding and task.branch == binding.branch)
+            or not (task.event or task.branch in scope.handlers)
+        ):
             return ""
         return (task.event or scope.handlers[task.branch]).partition("/")[0] or "an event"
 
     def on_corrected(self) -> None:
         """Compares all bindings with the variables that an operator has just set."""
+        relatives.compare(self, is_accepted=True)
         for binding in list(self._all_bindings()):
             self.compare(binding, CORRECTION)
 
     def compare(self, binding: Binding, cause: str = "") -> None:
         """Notices a change of a binding. `cause` is the event of the handler that has run, or CORRECTION."""
+        if not cause and binding.is_repeated and not binding.is_past and bindings.is_reassigned(binding):
+            self._follow_batch(binding)
         if bindings.compare(binding, is_by_handler=bool(cause)):
             self.on_changed(binding, cause)
+
+    def _follow_batch(self, last: Binding) -> None:
+        """Ends the last round of a batch if its variables now have another approved item of it (06/E-8121)."""
+        of_form = (it for it in self.watch.bindings if it.form_source == last.form_source and not it.has_changed)
+        signatures = bindings.signatures_of(of_form)
+        own = next((it for it in signatures if last in it), [])
+        own = [it for it in own if bool(self.variable_of(it)) == bool(self.variable_of(last)) and not it.is_past]
+        if not (own and (last.is_rejected or any(bindings.is_in_source(self.watch, it) for it in own))):
+            return
+        present = {(it.name, bindings.present_digests(it)[bindings.WHOLE]) for it in own}
+        approved = (it for it in signatures if last not in it and not it[0].is_rejected)
+        if any(present <= {(it.name, it.latest) for it in other} for other in approved):
+            for binding in filter(bindings.is_reassigned, own):
+                binding.is_past = True
+                if not binding.is_rejected:
+                    self.watch.earlier_rounds.append(dataclasses.replace(binding, deviations=()))
+                binding.round_depth = 0
+
+    def compare_earlier(self, binding: Binding) -> None:
+        """Notices a change of a value of an earlier round, which counts only once a call uses it (06/E-8122)."""
+        if bindings.compare(binding, is_by_handler=False):
+            clock, form = self.watch.arrivals.get(binding.form_source, (0, ""))
+            is_answer = clock > binding.signed_at and binding.form_source in self.origins(binding.sources)
+            cause = next(iter(self.arrived_sources(binding).values()), form if is_answer else "")
+            binding.cause = cause or (binding.cause if binding.has_changed else "")
 
     def on_changed(self, binding: Binding, cause: str) -> None:
         """Records the cause of a change, and reports the change of a signed value."""
@@ -157,12 +204,15 @@ class Watcher:
         kind = ForcedChange.EVENT if cause else ForcedChange.STATEMENT
         self.changes.append(ForcedChange(cause=kind, watch_id=watch_id, source=cause, name=name, value=value))
 
-    def arrived_sources(self, binding: Binding) -> dict[str, str]:
-        """Returns the names of the events and answers since a binding that its value may derive from, by source."""
+    def arrived_sources(self, binding: Binding, sources: tuple[str, ...] = ()) -> dict[str, str]:
+        """Returns the names of the events and answers since a binding that its value may derive from, by source.
+
+        With `sources`, the question is about the value that has those.
+        """
         arrivals = self.watch.arrivals
         later = {source: name for source, (clock, name) in arrivals.items() if clock > binding.since}
         later.pop(binding.form_source, None)  # the signer knows their own answer
-        origins = self.origins(binding.sources) if later else ()
+        origins = self.origins(sources or binding.sources) if later else ()
         return {source: name for source, name in later.items() if source in origins}
 
     def origins(self, sources: Iterable[str]) -> set[str]:
@@ -198,6 +248,9 @@ class Watcher:
         """See `Watching`."""
         for binding in self.watch.bindings:
             self.compare(binding)
+        for binding in self.watch.earlier_rounds:
+            self.compare_earlier(binding)
+        relatives.compare(self)
         for call in self.watch.calls:
             operation = scope.loop.operations.get(call.operation) if call.is_form and call.watch_id else None
             if operation is not None and self.has_stale_values(call, is_open=operation.arguments is None):
@@ -223,6 +276,8 @@ class Watcher:
         self.watch.calls = [call for call in self.watch.calls if not _has_ended(call.call)]
         if self.has_new_bindings:
             bindings.forget_unreachable(self.watch, scope.loop)
+            needed = {name for it in (*self._all_bindings(), *self.watch.earlier_rounds) for name in it.relatives}
+            self.watch.relatives = {name: it for name, it in self.watch.relatives.items() if name in needed}
 
 
 def _has_ended(call: object) -> bool:

@@ -20,7 +20,7 @@ from littlehorse.durable.compiler.masking.masked_sources import MaskedSources, s
 from littlehorse.durable.compiler.spec.graph import Graph, Step
 from littlehorse.durable.definitions import AnyDefinition, AnyWorkflow
 from littlehorse.durable.format.flows import FIELD_SEPARATOR, INSIDE, ITSELF, OPTIONS, Flows, Source
-from littlehorse.durable.format.nodes import ASK, CHILD, EMIT, SEND, TASK
+from littlehorse.durable.format.nodes import ASK, CHILD, EMIT, HANDLE, SEND, TASK
 from littlehorse.durable.options import RESULT
 from littlehorse.durable.refusal import CompileError, Location
 from littlehorse.worker.task_definition import input_name, is_masked
@@ -40,6 +40,7 @@ class MaskForecast:
         self._steps = graph.steps
         self._flows = masks.flows
         self._location = location
+        self._readable_handlers = [step for step in graph.steps if step.kind == HANDLE and step.name not in masks.nodes]
         self._calls = [step for step in graph.steps if step.kind in (TASK, CHILD)]
         self._whole = {name: f"variable {name}" for name in workflow.options.masked - {RESULT}}
         """The sources that are masked as a whole, with their descriptions."""
@@ -94,6 +95,14 @@ class MaskForecast:
                     'reveals=True. Otherwise, add "return" to the workflow\'s option masked'
                 )
 
+    def readable_arguments(self) -> Iterator[tuple[str, str]]:
+        """Yields the name of a task and of a masked parameter, if a call may give it a value without a mask."""
+        for step in (step for step in self._calls if step.kind == TASK):
+            names = {name for call in self._flows["arguments"].get(source_of(step), {}).values() for name in call}
+            for parameter in step.definition.options.masked - {RESULT}:
+                if not self._given_secrets(step, tuple(names - {parameter}), counts_holders=False):
+                    yield step.definition.name, parameter
+
     def errors(self) -> Iterator[CompileError]:
         """Yields an error for each masked value in an event, a user task or a run's key, or with a public origin."""
         for step in (step for step in self._steps if step.kind in _READABLE):
@@ -114,6 +123,19 @@ class MaskForecast:
                 yield CompileError(reason, self._location_of(step))
         for name in sorted(self._workflow.options.masked - self._workflow.signature.parameters.keys()):
             yield from self._public_origins(name)
+        for step in (step for step in self._calls if step.kind == TASK):
+            yield from self._readable_events(step)
+
+    def _readable_events(self, task: Step) -> Iterator[CompileError]:
+        """Yields an error for each readable event whose handler gives it to a masked parameter (03/E-2241)."""
+        for given in self._flows["arguments"].get(source_of(task), {}).values():
+            for parameter in sorted(task.definition.options.masked & given.keys()):
+                for handler in (step for step in self._readable_handlers if source_of(step) in given[parameter]):
+                    reason = (
+                        f"the event {handler.target} is readable, although it reaches the masked parameter "
+                        f"{parameter} of {task.definition.name}: add the parameter of its handler to the option masked"
+                    )
+                    yield CompileError(reason, self._location_of(task))
 
     def _public_origins(self, variable: str) -> Iterator[CompileError]:
         """Yields errors if a masked variable is computed only from inputs and child runs that everyone can read."""

@@ -15,7 +15,6 @@ A *source* is where data enters a run, such as a parameter or the outcome of a t
 from __future__ import annotations
 
 import ast
-from collections.abc import Iterator
 from dataclasses import dataclass
 
 from littlehorse._definitions.spec_extensions import MASKED
@@ -86,19 +85,6 @@ def handled_nodes(parameter: str, graph: Graph, derivation: Derivation) -> set[s
     sources = derivation.parameter_sources(parameter)
     events = {step.target for step in graph.steps if step.kind == HANDLE and source_of(step) in sources}
     return {step.name for step in graph.steps if step.kind in _EVENTS and step.target in events}
-
-
-def readable_events(graph: Graph, masks: MaskedSources) -> Iterator[str]:
-    """Describes each event that is not masked, although its handler gives it to a masked parameter of a task."""
-    handlers = [step for step in graph.steps if step.kind == HANDLE and step.name not in masks.nodes]
-    for task in (step for step in graph.steps if step.kind == TASK):
-        for given in masks.flows["arguments"].get(source_of(task), {}).values():
-            for parameter in sorted(task.definition.options.masked & given.keys()):
-                for handler in (step for step in handlers if source_of(step) in given[parameter]):
-                    yield (
-                        f"the event {handler.target} is readable, although it reaches the masked parameter "
-                        f"{parameter} of {task.definition.name}: add the parameter of its handler to the option masked"
-                    )
 
 
 def _steps_to_mask(masked: frozenset[str], all_steps: list[Step], flows: Flows) -> list[Step]:

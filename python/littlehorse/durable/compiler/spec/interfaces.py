@@ -20,6 +20,7 @@ from littlehorse._values.passing.masked_fields import masked_paths
 from littlehorse._values.passing.types import Kind
 from littlehorse._values.readers.schema_values import field_type, json_types
 from littlehorse._values.schemas import any_schema, attributes_of_structs, function_schemas, record_schema_of, schema_of
+from littlehorse._values.schemas.validated_bounds import has_validated_bounds, without_validated_bounds
 from littlehorse.durable.analysis.names import NamedFunction
 from littlehorse.durable.analysis.trees import walk
 from littlehorse.durable.compiled import DefinitionRequest
@@ -181,7 +182,8 @@ class Interfaces:
         )
         if in_events := self._masked_event_fields():
             schemas["masked_fields"] = schemas.get("masked_fields", {}) | in_events
-        if validated := list(map(input_name, validated_inputs(workflow))):
+        annotated, parameters = validated_inputs(workflow), workflow.signature.parameters.values()
+        if validated := [input_name(it) for it in parameters if it in annotated or has_validated_bounds(it.annotation)]:
             schemas["validated_inputs"] = validated + [BINDING_INPUT] * call_rules(workflow).needs_binding
         attributes = attributes_of_structs(workflow.signature.return_annotation)
         if attributes:
@@ -238,7 +240,8 @@ def receives_secrets(call_site: CallSite) -> bool:
 def _expected(callee: AnyDefinition) -> Schema:
     """Returns the schemas with which a version calls a task or a child workflow."""
     if isinstance(callee, TaskDefinition) and not callee.is_external:
-        return callee.schemas()  # workers compare their schemas with those that have an id
+        own = callee.schemas()  # workers compare their schemas with those that have an id
+        return own | {"result": without_validated_bounds(own["result"], callee.signature.return_annotation)}
     expected = function_schemas(callee.signature, input_name, has_defaults=False)
     if isinstance(callee, TaskDefinition):
         expected |= {"result": function_schemas(callee.signature)["result"], "external": True} | callee.masked_fields

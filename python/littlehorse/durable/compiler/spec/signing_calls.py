@@ -1,7 +1,7 @@
 """Finds the calls that may lead to a signed form, and lets frozen code tell the run of their variables (06/E-8100).
 
     for tranche in tranches:
-        _rt_.next_round({"tranche": lambda: tranche})
+        _rt_.next_round({"tranche": lambda: tranche}, ("tranche",))
         await _rt_.handing(release(tranche), {"tranche": lambda: tranche})
 
 `machine/watches.py` has these functions. A workflow without such calls stays as it is.
@@ -57,15 +57,18 @@ class SigningCalls:
     forms: set[ast.Call] = field(default_factory=set)
     reads_values: bool = False
     """Whether the code may read the `values` of a `Signed`."""
-    _rounds: set[ast.Call] = field(default_factory=set)
+    loop_headers: dict[ast.AST, list[str]] = field(default_factory=dict)
+    """For each call in loops: what the headers of these loops read of the values that forms show."""
+    _rounds: dict[ast.Call, tuple[str, ...]] = field(default_factory=dict)
+    """For each call of `next_round`: all variables that its loop assigns, or whose fields it assigns."""
 
     def mark_rounds(self, titles: Sequence[str]) -> None:
         """Begins the body of each loop with a call of `next_round`, if the loop assigns what a form may show."""
-        watched = {it.path.partition(".")[0] for paths in self.variables.values() for it in paths}
-        watched.update(path.partition(".")[0] for path in titles)
+        watched = self._watched(titles)
         for loop in self.loops:
             stored = (it for it in own_nodes(loop) if isinstance(getattr(it, "ctx", None), ast.Store))
-            paths = sorted({".".join(path) for path in map(path_of, stored) if path and path[0] in watched})
+            assigned = [path for path in map(path_of, stored) if path]
+            paths = sorted({".".join(path) for path in assigned if path[0] in watched})
             # The targets of a comprehension are no variables of the loop.
             inner = {name for it in own_nodes(loop) if isinstance(it, ast.comprehension) for name in _targets(it)}
             outer = {name for it in own_nodes(loop) if isinstance(it, ast.stmt) for name in _targets(it)}
@@ -73,8 +76,30 @@ class SigningCalls:
                 call = expression("_rt_.next_round()", loop.body[0])
                 assert isinstance(call, ast.Call)
                 self.variables[call] = [Variable(path, None) for path in paths]
-                self._rounds.add(call)
+                self._rounds[call] = tuple(sorted({path[0] for path in assigned} - (inner - outer)))
                 loop.body.insert(0, ast.copy_location(ast.Expr(call), call))
+
+    def _watched(self, titles: Sequence[str]) -> set[str]:
+        paths = (*titles, *(it.path for variables in self.variables.values() for it in variables))
+        return {path.partition(".")[0] for path in paths}
+
+    def read_loop_headers(self, function: ast.AST, titles: Sequence[str]) -> None:
+        """Fills `loop_headers` for the workflow function."""
+        watched = self._watched(titles)
+        found: dict[ast.AST, set[str]] = {}
+        for loop in walk(function) if self.variables else ():
+            if isinstance(loop, Comprehension):
+                headers, body = [it.iter for it in loop.generators], list(children(loop))
+            elif isinstance(loop, Loop):
+                headers, body = [loop.test if isinstance(loop, ast.While) else loop.iter], list(loop.body)
+            else:
+                continue
+            # Items that reach a call are checked as its arguments, so only a computed header counts.
+            read = (path for it in headers if not path_of(it) for path in _mentioned_paths(it))
+            if paths := {path for path in read if path.partition(".")[0] in watched}:
+                for call in (it for part in body for it in walk(part) if isinstance(it, ast.Call)):
+                    found.setdefault(call, set()).update(paths)
+        self.loop_headers = {call: sorted(paths) for call, paths in found.items()}
 
     def with_getters(self, call: ast.Call, numbered: ast.expr) -> ast.expr:
         """Returns what frozen code has for a call, which is `numbered` without this pass."""
@@ -82,7 +107,7 @@ class SigningCalls:
             return numbered
         getters = ", ".join(f"{it.path!r}: {it.getter()}" for it in self.variables[call])
         if call in self._rounds:
-            return expression(f"_rt_.next_round({{{getters}}})", call)
+            return expression(f"_rt_.next_round({{{getters}}}, {self._rounds[call]!r})", call)
         return expression(f"_rt_.{'showing' if call in self.forms else 'handing'}(V, {{{getters}}})", call, V=numbered)
 
 

@@ -22,7 +22,7 @@ each version expects with what the new program provides.
 | `names.py` | looks for what frozen code takes from a worker's program by name |
 | `worker_supplied_data.py` | finds edits of the data that open runs read from their worker |
 | `new_encodings.py` | names the files and times that a new version reads in another way |
-| `retention.py` | finds the stored runs that a new version keeps for longer |
+| `retention.py` | finds the stored runs that a new version keeps for longer, and what outlives a retention |
 | `defaults.py` | finds the new fields that a task never sets |
 | `arguments.py` | finds the parameters that a version never passes |
 | `passed_tasks.py` | finds the tasks that the open runs of a version will not call again |

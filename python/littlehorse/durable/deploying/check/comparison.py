@@ -53,7 +53,7 @@ from littlehorse.durable.deploying.check.new_defaults import changed_events, cha
 from littlehorse.durable.deploying.check.new_encodings import changed_deps, changed_encodings, changed_rules
 from littlehorse.durable.deploying.check.passed_tasks import remaining_calls
 from littlehorse.durable.deploying.check.removals import RemovalCheck
-from littlehorse.durable.deploying.check.retention import extended_runs
+from littlehorse.durable.deploying.check.retention import extended_runs, outliving_data
 from littlehorse.durable.deploying.check.shared_events import check_receivers, new_receivers
 from littlehorse.durable.deploying.check.task_defs import TaskDefCheck
 from littlehorse.durable.deploying.plan import Plan
@@ -195,6 +195,7 @@ class DeploymentCheck:
         with_runs = (version for version in in_use.versions if version.open_runs or version.failed_runs)
         self._untranslated = {version.workflow for version in with_runs if not takes_expected_result(version.spec)}
         self._check_shared_events(in_use.versions)
+        self._findings.notes += outliving_data(self._requests)
         self._name_new_defaults()
         uncaught = self._exception_problems(in_use.versions)
         for version in in_use.versions:

@@ -62,6 +62,8 @@ class Findings:
     """The names of the tasks that may change their signature, because nothing needs the old signature (02/E-2440)."""
     changes: list[str] = field(default_factory=list)
     """A sentence for each definition that the deployment would adopt, change, end or delete."""
+    unchecked: str = ""
+    """Why the open runs could not be checked, if the deployment may replace something that they use."""
 
     def note_on(self, version: Version, predicate: str) -> None:
         """Adds a note that begins with a version."""

@@ -38,7 +38,8 @@ impl Caller {
     pub fn account(&self) -> Option<Account> {
         let name = self.identity.as_deref()?.to_owned();
         let (issuer, subject) = self.claims.as_ref().map(|it| (it.issuer.clone(), it.subject.clone())).unzip();
-        Some(Account { name, issuer: issuer.unwrap_or_default(), subject: subject.unwrap_or_default() })
+        let (issuer, subject) = (issuer.unwrap_or_default(), subject.unwrap_or_default());
+        Some(Account { name, issuer, subject, is_person: false })
     }
 
     /// Returns the caller's account only if its token has a subject (06/E-5700).

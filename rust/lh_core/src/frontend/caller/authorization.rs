@@ -164,7 +164,10 @@ pub fn inbox_grants<'a>(principal: &'a Principal, tenant: &str) -> impl Iterator
 }
 
 /// Yields the workflows that a principal may start as a requester.
-fn requested_workflows<'a>(principal: &'a Principal, tenant: &str) -> impl Iterator<Item = ResourceFilter> + use<'a> {
+pub(super) fn requested_workflows<'a>(
+    principal: &'a Principal,
+    tenant: &str,
+) -> impl Iterator<Item = ResourceFilter> + use<'a> {
     let granting =
         acls_in(principal, tenant).iter().filter(|acl| grants(acl, (AclResource::AclWorkflow, AclAction::Run)));
     granting.filter_map(|acl| match acl.resource_filter.as_ref()? {

@@ -36,7 +36,7 @@ use crate::{
 };
 
 /// Metadata key of the tenant, as gRPC sends it (08/T-1).
-const TENANT_HEADER: &str = "tenantid";
+pub(super) const TENANT_HEADER: &str = "tenantid";
 
 // The headers that are looked up for every call. A name that is given as text would be parsed each time.
 static TENANT: HeaderName = HeaderName::from_static(TENANT_HEADER);

@@ -8,6 +8,7 @@ pub mod groups;
 pub mod identity;
 pub mod identity_update;
 pub mod on_call;
+pub mod people;
 pub mod profile;
 pub mod quota_reporter;
 pub mod quotas;

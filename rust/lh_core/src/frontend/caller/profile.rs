@@ -42,6 +42,7 @@ impl Caller {
             may_override_signatures: may_override_signatures(&self.principal, &self.tenant),
             account: self.token_account(),
             display_name: claims.display_name,
+            email: claims.email,
             token_groups: claims.groups,
             has_omitted_groups: claims.has_omitted_groups,
         }

@@ -19,6 +19,7 @@ use crate::{
     frontend::{
         Caller, Frontend,
         caller::authorization,
+        caller::people,
         connection::frames::EncodedFrames,
         hot::{decode, limit_use::limit_read, run_watches},
         ids::{generate_wf_run_id, id_in_slot_of, is_wf_run_id, require_id_length, required_wf_run_id},
@@ -80,7 +81,7 @@ async fn start(
         id_is_generated,
         trace,
         unsampled_trace,
-        starter: caller.account().map(Box::new),
+        starter: people::starter(frontend, caller).map(Box::new),
         ..Default::default()
     });
     match frontend.propose(&shard, caller, command).await? {
@@ -115,7 +116,8 @@ pub async fn start_wf_run(frontend: &Frontend, caller: &Caller, request: Bytes) 
     })?;
     let shard = frontend.shard_of_tree(&caller.tenant, &key).clone();
     let (trace, unsampled_trace) = (caller.trace.as_deref().cloned(), caller.unsampled_trace.as_deref().cloned());
-    let command = StartWfRun { request: Some(request), later_id, trace, unsampled_trace, starter: caller.account() };
+    let starter = people::starter(frontend, caller);
+    let command = StartWfRun { request: Some(request), later_id, trace, unsampled_trace, starter };
     match frontend.propose(&shard, caller, command::Kind::StartWfRun(Box::new(command))).await? {
         Reply::Start(response) => Ok(EncodedFrames::encode(response.as_ref())),
         Reply::RequestedWfRun { wf_run, limit } => {

@@ -13,6 +13,7 @@ use tonic::Status;
 
 use crate::frontend::{
     Caller, Frontend,
+    caller::people,
     connection::frames::EncodedFrames,
     hot::decode,
     ids::{required_text, required_wf_run_id},
@@ -91,8 +92,22 @@ pub async fn change_in_inbox(frontend: &Frontend, caller: &Caller, request: Byte
     let shard = frontend.shard_of_tree(&caller.tenant, root).clone();
     let actor = caller.actor_for(&user_id);
     let account = caller.token_account().map(Box::new);
-    let command =
-        InboxCommand { id, action, user_id, results, comment, colleague, may_change_all_tasks, groups, actor, account };
+    // A signature has room for two people, so a caller that acts for a deputy does not get that deputy's rights.
+    let absent_people =
+        if actor.is_empty() { people::absent_people(frontend, &caller.tenant, &user_id) } else { Vec::new() };
+    let command = InboxCommand {
+        id,
+        action,
+        user_id,
+        results,
+        comment,
+        colleague,
+        may_change_all_tasks,
+        groups,
+        actor,
+        account,
+        absent_people,
+    };
     match frontend.propose(&shard, caller, command::Kind::Inbox(command)).await {
         Ok(_) => Ok(EncodedFrames::EMPTY),
         // Older servers and machine versions do not know the command. Clients keep the answers and send them again.

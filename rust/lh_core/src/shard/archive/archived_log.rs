@@ -45,7 +45,7 @@ impl ArchivedLog {
                 return Err(LogError::Missing { file: segment_name(needed) });
             }
         }
-        let mut reader = SegmentReader::new(&self.cluster);
+        let mut reader = SegmentReader::new(&self.cluster, self.disk.keyring());
         let (mut first_entries, mut set_backs) = (Vec::new(), SetBackSearch::default());
         for sequence in sequences {
             let entries = self.read(&mut reader, sequence)?;
@@ -61,7 +61,7 @@ impl ArchivedLog {
                 *lowest = index.min(*lowest);
             }
         }
-        let reader = SegmentReader::new(&self.cluster);
+        let reader = SegmentReader::new(&self.cluster, self.disk.keyring());
         Ok(ArchivedLogReader { log: self, reader, unread, set_backs })
     }
 

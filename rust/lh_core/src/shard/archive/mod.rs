@@ -34,8 +34,8 @@ use crate::{
 /// Reason why the stores cannot be brought to a moment.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
-    /// An archived segment is damaged or missing.
-    #[error("the archive is damaged: {0}")]
+    /// An archived segment is damaged or missing, or needs another key.
+    #[error("the archive {}: {}", log_problem(.0), .0)]
     Log(#[from] LogError),
     /// The store of the base copy cannot be opened.
     #[error(transparent)]
@@ -67,6 +67,10 @@ pub enum ArchiveError {
         /// Number of the shard.
         shard: u32,
     },
+}
+
+fn log_problem(error: &LogError) -> &'static str {
+    if matches!(error, LogError::MissingKey { .. }) { "needs another key" } else { "is damaged" }
 }
 
 /// A log, and the stores of the shards whose entries come from it.

@@ -51,7 +51,7 @@ impl SourceLog {
             payload: Vec::new(),
         };
         log.append(&compacted_to.iter().map(to_record).collect::<Vec<_>>())?;
-        let mut reader = SegmentReader::new(&self.cluster);
+        let mut reader = SegmentReader::new(&self.cluster, self.disk.keyring());
         let sequences = self.sequences()?;
         for sequence in &sequences {
             let name = format::segment_name(*sequence);

@@ -14,6 +14,7 @@
 //! Codes such as I1 name the invariants of docs/contributing/simulator.md.
 
 mod copy;
+mod encrypted_entries;
 mod format;
 mod handle;
 mod recover;
@@ -33,7 +34,10 @@ pub use segment_pins::{SegmentPin, SegmentPins, SyncedExtent};
 pub use writer::Log;
 
 use super::limits;
-use crate::ports::{Disk, FailureKind};
+use crate::{
+    encryption::KeyId,
+    ports::{Disk, FailureKind},
+};
 
 /// Identity of a cluster, in the header of every segment: a log of another cluster is refused.
 pub type ClusterId = [u8; 16];
@@ -237,6 +241,17 @@ pub enum LogError {
         /// Description of the damage.
         detail: String,
     },
+    /// An entry is encrypted with a key that this process lacks. That is no damage.
+    #[error(
+        "log file {file} is encrypted with key {key}, which was not given: add that key to LHS_ENCRYPTION_KEY_FILE or \
+         LHS_ENCRYPTION_KEY_COMMAND"
+    )]
+    MissingKey {
+        /// Name of the file.
+        file: String,
+        /// The key.
+        key: KeyId,
+    },
     /// The log of a backup does not end with the same write as when it was made.
     #[error("this backup has lost the end of its log: use another backup")]
     Shortened,
@@ -269,7 +284,7 @@ impl LogError {
         match self {
             Self::Io { source, .. } => FailureKind::of(source),
             Self::Damaged { .. } | Self::Missing { .. } => FailureKind::Damage,
-            Self::Shortened | Self::WrongCluster { .. } => FailureKind::Other,
+            Self::Shortened | Self::WrongCluster { .. } | Self::MissingKey { .. } => FailureKind::Other,
         }
     }
 

@@ -14,11 +14,12 @@ use std::{collections::BTreeMap, sync::Arc};
 use lh_machine::mutants::{self, Mutant};
 
 use super::{
-    ClusterId, LogEntry, LogError, LogRecord, RecordKind, RecoveredShards,
+    ClusterId, LogEntry, LogError, LogRecord, RecordKind, RecoveredShards, encrypted_entries,
     format::{self, ALIGNMENT, DecodedRecord, RECORD_HEADER, SEGMENT_HEADER, SegmentHeader},
 };
 use crate::{
     allocator,
+    encryption::{DecryptionError, Keyring},
     ports::{Disk, shard_name},
 };
 
@@ -129,7 +130,7 @@ fn read(
     after_segment: fn(&mut RecoveredShards),
 ) -> Result<SegmentReader, LogError> {
     let sequences = sequences(disk.as_ref())?;
-    let mut reader = SegmentReader::new(cluster);
+    let mut reader = SegmentReader::new(cluster, disk.keyring());
     for (position, sequence) in sequences.iter().enumerate() {
         let name = format::segment_name(*sequence);
         let bytes = disk.read(&name).map_err(LogError::io(&name))?;
@@ -142,13 +143,14 @@ fn read(
 /// Reads segments in their order, and checks that they belong together.
 pub struct SegmentReader {
     cluster: ClusterId,
+    keyring: Keyring,
     scan: LogScan,
 }
 
 impl SegmentReader {
     /// Creates a reader for the log of this cluster.
-    pub fn new(cluster: &ClusterId) -> Self {
-        Self { cluster: *cluster, scan: LogScan::default() }
+    pub fn new(cluster: &ClusterId, keyring: Keyring) -> Self {
+        Self { cluster: *cluster, keyring, scan: LogScan::default() }
     }
 
     /// Returns the entries that were read since the previous call, by shard.
@@ -283,6 +285,10 @@ impl SegmentReader {
 
     /// Adds a record of a complete write to the recovered state of its shard.
     fn take(&mut self, name: &str, offset: usize, record: LogRecord) -> Result<(), LogError> {
+        let record = encrypted_entries::decrypt(&self.keyring, &self.cluster, record).map_err(|error| match error {
+            DecryptionError::MissingKey(key) => LogError::MissingKey { file: name.to_owned(), key },
+            DecryptionError::Changed => damaged(name, offset, error.to_string()),
+        })?;
         if let Some(segment) = self.scan.segments.last_mut() {
             segment.record_entry(&record);
         }

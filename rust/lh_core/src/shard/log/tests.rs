@@ -541,3 +541,39 @@ fn an_oversized_record_is_an_error() {
     let (mut log, _) = open(&MemoryDisk::default()).unwrap();
     assert!(matches!(log.append(&[entry(0, 1, &[0; SEGMENT as usize])]), Err(LogError::Io { .. })));
 }
+
+/// 10/E-9312: a key comes into use and is replaced within one segment.
+#[test]
+fn each_entry_needs_the_key_of_its_time() {
+    let (disk, old, new) = (MemoryDisk::default(), [1; 32], [2; 32]);
+    let (mut log, _) = open(&disk).unwrap();
+    log.append(&[entry(0, 1, b"before")]).unwrap();
+    disk.keyring().set(&[old]).unwrap();
+    log.append(&[entry(0, 2, b"secret two"), entry(0, 3, b"")]).unwrap();
+    disk.keyring().set(&[new, old]).unwrap();
+    log.append(&[entry(0, 4, b"secret four")]).unwrap();
+    let bytes = disk.read(FIRST).unwrap();
+    assert_eq!([b"before", b"secret"].map(|text| bytes.windows(6).any(|it| it == text)), [true, false]);
+
+    let entries = open(&disk).unwrap().1.remove(&0).unwrap().entries;
+    let data: Vec<_> = entries.iter().map(|entry| entry.data.as_slice()).collect();
+    assert_eq!(data, [b"before".as_slice(), b"secret two", b"", b"secret four"]);
+    disk.keyring().set(&[new]).unwrap();
+    let error = open(&disk).map(drop).unwrap_err();
+    assert!(matches!(error, LogError::MissingKey { .. }), "{error}");
+    assert_eq!(error.failure_kind(), FailureKind::Other, "a member must not replace its data");
+    assert_eq!(disk.read(FIRST).unwrap(), bytes);
+}
+
+/// The checksums are right here, so only the cipher can notice.
+#[test]
+fn an_encrypted_entry_in_another_place_is_damage() {
+    let disk = MemoryDisk::default();
+    disk.keyring().set(&[[1; 32]]).unwrap();
+    let original = [entry(0, 1, b"secret")];
+    let encrypted = encrypted_entries::encrypt(&disk.keyring(), &CLUSTER, &original).unwrap();
+    disk.keyring().set(&[]).unwrap();
+    open(&disk).unwrap().0.append(&[entry(1, 1, &encrypted[0].payload)]).unwrap();
+    disk.keyring().set(&[[1; 32]]).unwrap();
+    assert_eq!(damaged_at(open(&disk)), (FIRST.to_owned(), format::SEGMENT_HEADER as u64));
+}

@@ -18,16 +18,21 @@ use lh_machine::mutants::{self, Mutant};
 
 use super::{
     HardState, LastWrite, LogConfig, LogError, LogRecord, RecordKind, RecoveredShards, SegmentPins, SyncedExtent,
+    encrypted_entries,
     format::{self, ChainLink, SEGMENT_HEADER, SegmentHeader},
     recover::{self, LastWriteCopy, LogEnd, RecoveredSegment},
     segment_pins::{ExpiryCaller, PinState},
     segment_pool::{self, PreparedSegments, SegmentPool, SegmentSource},
 };
-use crate::ports::{Disk, DiskFile, FailureHandler, JobSpawner, SharedDiskSpace};
+use crate::{
+    encryption::Keyring,
+    ports::{Disk, DiskFile, FailureHandler, JobSpawner, SharedDiskSpace},
+};
 
 /// An open log.
 pub struct Log {
     config: LogConfig,
+    keyring: Keyring,
     segment_source: Box<dyn SegmentSource>,
     /// Segments with records, oldest first; the last one is being written.
     segments: VecDeque<RecoveredSegment>,
@@ -114,6 +119,7 @@ impl Log {
             .collect();
         let log = Self {
             config,
+            keyring: disk.keyring(),
             segment_source: source,
             segments: scan.segments.into(),
             current,
@@ -134,7 +140,9 @@ impl Log {
     /// Writes and syncs these records. After `Ok` they survive a crash. After an error their state is unknown, and the
     /// log must not be used any more.
     pub fn append(&mut self, records: &[LogRecord]) -> Result<(), LogError> {
-        let mut remaining = records;
+        let records = encrypted_entries::encrypt(&self.keyring, &self.config.cluster, records);
+        let records = records.map_err(LogError::io("directory"))?;
+        let mut remaining = records.as_ref();
         while let Some(first) = remaining.first() {
             let mut preamble = Vec::new();
             if self.free_bytes() < format::record_length(first.payload.len()) as u64 {

@@ -184,7 +184,7 @@ impl<C: Consensus> ReplicaCore<C> {
         compactable_to.index > self.flushes.compacted_to
     }
 
-    /// Returns how long a change may stay out of the store. A busy follower waits longer (decision 009).
+    /// Returns how long a change may stay out of the store. A busy follower waits longer (decision 002).
     pub(in crate::shard) fn flush_delay(&self) -> Duration {
         let is_busy = self.flushes.dirty_entries >= limits::BUSY_FOLLOWER_ENTRIES;
         let factor = if is_busy && !self.parts.consensus.is_leader() { limits::FOLLOWER_FLUSH_FACTOR } else { 1 };

@@ -3,9 +3,9 @@
 //! In the contract, a key has a single event. A Python workflow may wait for the same key repeatedly, so its key keeps
 //! a *series*: all events in the order of their arrival (decision 054). A waiting NodeRun says which events its run has
 //! received, and gets the event after them. An *exclusive* NodeRun gets the oldest event that is not *used* instead. An
-//! event is used once it was sent to a NodeRun that has not asked for a broadcast (decision 173).
+//! event is used once it was sent to a NodeRun that has not asked for a broadcast (decision 054).
 //!
-//! The newest event is the key's CorrelatedEvent. Events leave a series at its old end only.
+//! The newest event is the key's CorrelatedEvent. Events leave a series at its old end, or with the run that has used them.
 
 use std::collections::BTreeMap;
 
@@ -68,11 +68,8 @@ pub(super) fn check_new(
             Some(id) => id == event_id,
             None => now_ms - created_ms(event) < RETRY_WITHOUT_ID_MS && has_content(event, content),
         };
-        if is_same && has_content(event, content) {
-            return Err(Rejection::new(RejectionCode::AlreadyExists, SENT_BEFORE).because("SENT_BEFORE", &[]));
-        }
         if is_same {
-            return Err(Rejection::invalid(OTHER_CONTENT).because("OTHER_CONTENT", &[]));
+            return Err(repetition(has_content(event, content)));
         }
         count += 1;
         bytes += event.content.as_ref().map_or(0, Message::encoded_len);
@@ -86,6 +83,38 @@ pub(super) fn check_new(
         return Err(Rejection::new(RejectionCode::ResourceExhausted, text));
     }
     Ok(())
+}
+
+/// Returns the rejection of an event whose id is known (05/E-87).
+pub(super) fn repetition(has_same_content: bool) -> Rejection {
+    if has_same_content {
+        Rejection::new(RejectionCode::AlreadyExists, SENT_BEFORE).because("SENT_BEFORE", &[])
+    } else {
+        Rejection::invalid(OTHER_CONTENT).because("OTHER_CONTENT", &[])
+    }
+}
+
+/// Removes the event that was sent as the ExternalEvent with this guid, and returns it with its id. Its other copies are
+/// listed with the event before it, so that their runs keep their places in the series.
+pub(super) fn remove_used(correlation: &mut Correlation, guid: &str) -> Option<(pb::CorrelatedEvent, Option<String>)> {
+    let index = entries(correlation).position(|(event, _)| event.external_events.iter().any(|id| id.guid == guid))?;
+    let (event, event_id) = if index < correlation.earlier.len() {
+        let removed = correlation.earlier.remove(index);
+        (removed.event?, removed.event_id)
+    } else {
+        let previous = correlation.earlier.pop().unwrap_or_default();
+        correlation.sent.clear();
+        correlation.broadcast_copies = previous.broadcast_copies;
+        let event_id = std::mem::replace(&mut correlation.event_id, previous.event_id);
+        (std::mem::replace(&mut correlation.event, previous.event)?, event_id)
+    };
+    if let Some(before) = index.checked_sub(1) {
+        for copy in event.external_events.iter().filter(|id| id.guid != guid) {
+            event_mut(correlation, before)?.external_events.push(copy.clone());
+            count_broadcast(correlation, before);
+        }
+    }
+    Some((event, event_id))
 }
 
 /// Adds an event, which becomes the key's CorrelatedEvent.

@@ -18,7 +18,7 @@ use crate::{
     operations::cancel::cancellation,
     pb::WfRunId,
     placement,
-    run::{Run, activation::unfinished_events, related_runs::Children, waits::early_events},
+    run::{Run, activation::unfinished_events, waits::early_events::change_any_children},
 };
 
 /// Id of the pseudo child. No run has an id with a slash.
@@ -61,7 +61,7 @@ pub(crate) fn ids<'a>(children: impl IntoIterator<Item = &'a ChildRun>) -> Vec<W
 
 /// Adds a request, and forgets the oldest one of its kind if there are too many.
 pub(super) fn add(state: &mut State, record_key: &[u8], request: KeyRequest) {
-    change(state, record_key, |children| {
+    change_any_children(state, record_key, |children| {
         // `is_deleted` keeps other code from treating the pseudo child as a child run that exists.
         let entry = || ChildRun { id: ENTRY.to_owned(), is_deleted: true, ..Default::default() };
         let requests = &mut children.entry(ENTRY.to_owned()).or_insert_with(entry).key_requests;
@@ -79,7 +79,7 @@ pub(super) fn add(state: &mut State, record_key: &[u8], request: KeyRequest) {
 pub(super) fn mark_lost(state: &mut State, record_key: &[u8], wf_run_id: &str, ids: &[String]) {
     let is_lost = |request: &KeyRequest| request.wf_run_id == wf_run_id && ids.contains(&request.id);
     if requests(state, record_key).iter().any(is_lost) {
-        change(state, record_key, |children| {
+        change_any_children(state, record_key, |children| {
             let requests = children.get_mut(ENTRY).into_iter().flat_map(|entry| &mut entry.key_requests);
             requests.filter(|request| is_lost(request)).for_each(|request| request.is_lost = true);
         });
@@ -148,14 +148,6 @@ pub(crate) fn on_deleted(state: &mut State, run: &Run) {
     let has_ended = || state.run(&key::run(&run.tenant, &holder)).is_some_and(cancellation::has_ended_for_good);
     let is_done = || first == run.id() && known.iter().all(|it| it.is_rerun) && has_ended();
     if !known.is_empty() && (holder == run.id() || is_done()) {
-        change(state, &record_key, |children| drop(children.remove(ENTRY)));
+        change_any_children(state, &record_key, |children| drop(children.remove(ENTRY)));
     }
-}
-
-fn change(state: &mut State, record_key: &[u8], apply: impl FnOnce(&mut Children)) {
-    let Some(mut run) = state.take_run(record_key) else {
-        return early_events::change_children(state, record_key, apply);
-    };
-    apply(&mut run.children);
-    state.put_run(run);
 }

@@ -111,7 +111,8 @@ pub(crate) fn of_values(values: &BTreeMap<String, pb::VariableValue>) -> InputDi
     InputDigests { digests: inputs.map(|(name, value)| (name.clone(), digest(value))).collect() }
 }
 
-fn digest(value: &pb::VariableValue) -> u64 {
+/// Returns a digest of a value that does not depend on the order of its fields, or on the form of its numbers.
+pub(crate) fn digest(value: &pb::VariableValue) -> u64 {
     match json::from_value(value) {
         Ok(mut data) => {
             normalize(&mut data);

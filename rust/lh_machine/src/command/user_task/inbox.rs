@@ -6,14 +6,17 @@ use super::{
 };
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
-    admin::HandOver,
+    admin::{Account, HandOver},
     command::{AdmissionClass, CommandBehavior, CommandProperties, empty_command},
     internal::{InboxCommand, inbox_command::Action, user_task_command::Request},
-    node::user_task::{self, is_blank, owners, signers::RequestSender},
-    pb::{self, UserTaskRunStatus},
+    node::user_task::{
+        self, is_blank, owners,
+        signers::{self, RequestSender},
+    },
+    pb::{self, UserTaskRunStatus, save_user_task_run_progress_request::SaveUserTaskRunAssignmentPolicy},
     run::{NodeRunRef, Run},
     state::Context,
-    version::{HAND_OVERS, INBOXES, PARTIAL_REPEATED_ANSWERS},
+    version::{DEPUTIES, HAND_OVERS, INBOXES, PARTIAL_REPEATED_ANSWERS},
 };
 
 /// Maximum length of the name of a colleague: that of a mail address.
@@ -59,15 +62,26 @@ fn work(
         command.results == task.results
     };
     let hand_over = owners::hand_over(run, node_ref);
-    require_access(command, task, hand_over)?;
-    let is_sender = hand_over.is_some_and(|hand_over| hand_over.sender == command.user_id);
-    let is_returned = owners::is_returned(run, node_ref, context.machine_version);
-    let requests = requests(command, task, TaskFacts { is_repeated, is_sender, is_returned })?;
-    let sender = RequestSender::new(&command.actor, command.account.as_deref(), context);
+    let mut sender = RequestSender::new(&command.actor, command.account.as_deref(), context);
+    let requests = match absent_user(command, run, node_ref).filter(|_| context.machine_version.is_at_least(DEPUTIES)) {
+        Some(absent) => {
+            sender = RequestSender { actor: &command.user_id, absent_account: Some(absent), ..sender };
+            if user_task::is_open(task) && command.action() == Action::Save {
+                signers::require_eligible(run, node_ref, &absent.name, sender, context)?;
+            }
+            requests_of_deputy(command, task, signers::signing(run, node_ref).is_some(), is_repeated)?
+        }
+        None => {
+            require_access(command, task, hand_over)?;
+            let is_sender = hand_over.is_some_and(|hand_over| hand_over.sender == command.user_id);
+            let is_returned = owners::is_returned(run, node_ref, context.machine_version);
+            requests(command, task, TaskFacts { is_repeated, is_sender, is_returned })?
+        }
+    };
     for request in &requests {
         check_request(request)?;
         check_size(run, node_ref, request)?;
-        check_signer(run, node_ref, request, sender)?;
+        check_signer(run, node_ref, request, sender, context)?;
     }
     // The form shows the draft, so a field that the user has emptied must not get its saved value back.
     let task = user_task::user_task_mut(run, node_ref).filter(|_| matches!(requests[..], [Request::Complete(_)]));
@@ -98,6 +112,48 @@ fn require_access(
     }
     let text = format!("The user task belongs neither to {} nor to a group of this user.", command.user_id);
     Err(Rejection::new(RejectionCode::PermissionDenied, text))
+}
+
+/// Returns the absent user of a task, if the command works on it as that user's deputy (06/E-9120).
+///
+/// A deputy saves, answers and comments. The task of a group needs a member, because no user can pass on the right to
+/// answer for a group. Of closed tasks, only those that the deputy has signed count.
+fn absent_user<'a>(command: &'a InboxCommand, run: &Run, node_ref: NodeRunRef) -> Option<&'a Account> {
+    let task = user_task::user_task(run, node_ref)?;
+    let absent = command.absent_people.iter().find(|absent| task.user_id.as_ref() == Some(&absent.name))?;
+    let has_right =
+        command.may_change_all_tasks || task.user_group.as_ref().is_none_or(|group| command.groups.contains(group));
+    let signature = signers::signing(run, node_ref).and_then(|signing| signing.signature.as_ref());
+    let is_available = user_task::is_open(task) || signature.is_some_and(|it| it.actor == command.user_id);
+    let is_work = matches!(command.action(), Action::Save | Action::Complete | Action::Comment);
+    (is_work && has_right && is_available).then_some(absent)
+}
+
+/// Returns the requests of a deputy. Only a signature is given in the name of the absent user, because it records the
+/// deputy too. Drafts, comments and other answers are the deputy's own (06/E-9121).
+fn requests_of_deputy(
+    command: &InboxCommand,
+    task: &pb::UserTaskRun,
+    is_signed: bool,
+    is_repeated: bool,
+) -> Result<Vec<Request>, Rejection> {
+    let (user_task_run_id, user_id, results) = (command.id.clone(), command.user_id.clone(), command.results.clone());
+    Ok(vec![match command.action() {
+        Action::Comment => {
+            let comment = command.comment.clone();
+            Request::PutComment(pb::PutUserTaskRunCommentRequest { user_task_run_id, user_id, comment })
+        }
+        Action::Complete if task.status() == UserTaskRunStatus::Done && is_repeated => return Ok(Vec::new()),
+        _ if !user_task::is_open(task) => return Err(unavailable(task)),
+        Action::Complete => {
+            let user_id = if is_signed { task.user_id().to_owned() } else { user_id };
+            Request::Complete(pb::CompleteUserTaskRunRequest { user_task_run_id, results, user_id })
+        }
+        _ => {
+            let policy = SaveUserTaskRunAssignmentPolicy::IgnoreClaim.into();
+            Request::Save(pb::SaveUserTaskRunProgressRequest { user_task_run_id, results, user_id, policy })
+        }
+    }])
 }
 
 /// What decides the meaning of a command, besides its task.

@@ -46,7 +46,7 @@ impl CommandBehavior for UserTaskCommand {
         with_task(state, stamp, (tenant, id), effects, |run, node_ref, context| {
             check_size(run, node_ref, request)?;
             let sender = RequestSender::new(&self.actor, self.account.as_deref(), context);
-            check_signer(run, node_ref, request, sender)?;
+            check_signer(run, node_ref, request, sender, context)?;
             perform(run, node_ref, request, sender, context)
         })
     }
@@ -201,6 +201,7 @@ fn check_signer(
     node_ref: NodeRunRef,
     request: &Request,
     sender: RequestSender<'_>,
+    context: &Context<'_>,
 ) -> Result<(), Rejection> {
     let is_signed = signers::signing(run, node_ref).is_some();
     let Some(task) = user_task::user_task(run, node_ref).filter(|_| is_signed) else { return Ok(()) };
@@ -213,13 +214,13 @@ fn check_signer(
             if is_repeated { Ok(()) } else { Err(unavailable(task)) }
         }
         Request::Complete(answer) => {
-            signers::require_eligible(run, node_ref, &answer.user_id, sender)?;
+            signers::require_eligible(run, node_ref, &answer.user_id, sender, context)?;
             let is_free = task.user_id.as_ref().is_none_or(|holder| *holder == answer.user_id);
             if is_free { Ok(()) } else { Err(unavailable(task)) }
         }
         Request::Save(pb::SaveUserTaskRunProgressRequest { user_id, .. })
         | Request::Assign(pb::AssignUserTaskRunRequest { user_id: Some(user_id), .. }) => {
-            signers::require_eligible(run, node_ref, user_id, sender)
+            signers::require_eligible(run, node_ref, user_id, sender, context)
         }
         _ => Ok(()),
     }

@@ -3,7 +3,7 @@
 //! The *epoch* counts the assignments of a task. A deadline stores the epoch at which it was set, and can thus tell
 //! whether the task has been reassigned since.
 
-use super::{is_blank, log, user_task_mut};
+use super::{is_blank, log, signers, user_task_mut};
 use crate::{
     pb::{self, UserTaskRunStatus, user_task_event::Event},
     run::{NodeRunRef, Run},
@@ -64,5 +64,6 @@ pub fn assign(run: &mut Run, node_ref: NodeRunRef, owner: Assignee, at_ms: i64) 
         new_user_group: owner.user_group,
     };
     log(task, at_ms, Event::Assigned(assigned));
+    signers::set_barred_successor(run, node_ref, String::new());
     is_new_user
 }

@@ -6,6 +6,7 @@
 //! `signers` = who may answer · `owners` = hand-overs and refused answers.
 
 pub mod assign;
+mod capacities;
 pub mod complete;
 pub mod owners;
 pub mod signers;
@@ -61,13 +62,13 @@ pub(super) fn arrive(
     let id = pb::UserTaskRunId { wf_run_id: Some(run.id()), user_task_guid: run.with_generation(guid(node_ref)) };
     let prefill = arguments::prefill(run, node_ref);
     if let Some(rules) = prefill.signing.filter(|_| context.machine_version.is_at_least(SIGNED_FORMS)) {
-        signers::begin(run, node_ref, rules, prefill.shows, prefill.watch_id, context)
+        signers::begin(run, node_ref, rules, prefill.shows, prefill.watch_id, prefill.matter, context)
             .map_err(|message| failure::technical("VAR_ERROR", message))?;
     }
-    let owner = signers::eligible_owner(run, node_ref, &owner).map_err(|refusal| {
+    let owner = signers::first_owner(run, node_ref, owner, context).map_err(|refusal| {
         failure::technical("VAR_ERROR", format!("{} It has no group that could answer instead.", refusal.message))
     })?;
-    let owner = owners::returned_to(run, node_ref, prefill.refused, owner, context.machine_version);
+    let owner = owners::returned_to(run, node_ref, prefill.refused, owner, context);
     let user_task_run = pb::UserTaskRun {
         id: Some(id.clone()),
         user_task_def_id: Some(pb::UserTaskDefId { name: name.clone(), version: user_task_def.version }),
@@ -248,7 +249,7 @@ pub fn cancel_orphaned(run: &mut Run, context: &Context<'_>) {
 pub fn resume(run: &mut Run, node_ref: NodeRunRef, cancelled: pb::UserTaskRun, context: &Context<'_>) {
     let pb::UserTaskRun { user_id, user_group, results, .. } = cancelled;
     let earlier = assign::Assignee { user_id, user_group };
-    let assign::Assignee { user_id, user_group } = match signers::eligible_owner(run, node_ref, &earlier) {
+    let assign::Assignee { user_id, user_group } = match signers::eligible_owner(run, node_ref, &earlier, context) {
         Ok(owner) => owner,
         // The new form keeps the owner with which it has opened.
         Err(_) if user_task(run, node_ref).is_some_and(is_open) => return,

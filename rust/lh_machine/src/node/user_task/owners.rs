@@ -11,6 +11,7 @@ use crate::{
     admin::{AnswerAuthor, HandOver},
     pb::{UserTaskRun, VariableValue, user_task_event::Event},
     run::{NodeRunRef, Run, activation::arguments},
+    state::Context,
     version::{PRIVATE_DRAFTS, RETURNED_ANSWERS},
 };
 
@@ -81,12 +82,13 @@ pub(super) fn returned_to(
     node_ref: NodeRunRef,
     refused: Option<AnswerAuthor>,
     owner: Assignee,
-    version: MachineVersion,
+    context: &Context<'_>,
 ) -> Assignee {
-    let author = refused.filter(|author| version.is_at_least(RETURNED_ANSWERS) && !is_blank(&author.user));
+    let author =
+        refused.filter(|author| context.machine_version.is_at_least(RETURNED_ANSWERS) && !is_blank(&author.user));
     let Some(author) = author else { return owner };
     let returned = Assignee { user_id: Some(author.user), user_group: None };
-    match signers::eligible_owner(run, node_ref, &returned) {
+    match signers::eligible_owner(run, node_ref, &returned, context) {
         Ok(returned) => Assignee { user_group: owner.user_group, ..returned },
         Err(_) => owner,
     }

@@ -7,10 +7,13 @@
 //! The NodeRuns are the only record of who has signed, so rescues and reruns keep exactly the signatures of the answers
 //! that they keep. `python/littlehorse/_definitions/signers.py` has the same rules for inboxes and tests.
 
-use super::assign::Assignee;
+use super::{
+    assign::Assignee,
+    capacities::{self, Candidate, Matter},
+};
 use crate::{
     Rejection, RejectionCode,
-    admin::{Account, DeclaredValue, FormSignature, SigningRules},
+    admin::{Account, DeclaredValue, FormSignature, GivenSignature, SigningRules},
     internal::{NodeRecord, ShownValues, Signing},
     pb::UserTaskRunStatus,
     run::{
@@ -19,20 +22,20 @@ use crate::{
     },
     signatures::{coverage, kept},
     state::Context,
-    version::{DECLARED_VALUES, LASTING_SIGNATURES, SIGNED_VALUES, WATCHED_VALUES},
+    version::{DECLARED_VALUES, DEPUTIES, LASTING_SIGNATURES, SIGNED_VALUES, WATCHED_VALUES},
 };
 
 /// Name of a caller without an identity.
 const ANONYMOUS: &str = "anonymous";
 
 /// A name that is normalised for a case-insensitive comparison.
-struct Person {
+pub(super) struct Person {
     account: String,
     mail_domain: Option<String>,
 }
 
 impl Person {
-    fn from_name(name: &str) -> Self {
+    pub(super) fn from_name(name: &str) -> Self {
         // The round trip unites letters with several lower cases, such as ß and ss.
         let folded = name.trim().to_lowercase().to_uppercase().to_lowercase().replace("i\u{307}", "i");
         let address = folded.rsplit_once('\\').map_or(folded.as_str(), |(_windows_domain, rest)| rest);
@@ -43,7 +46,7 @@ impl Person {
         }
     }
 
-    fn has_name(&self, name: &str) -> bool {
+    pub(super) fn has_name(&self, name: &str) -> bool {
         let other = Self::from_name(name);
         let domains = self.mail_domain.as_ref().zip(other.mail_domain.as_ref());
         self.account == other.account && domains.is_none_or(|(own, given)| own == given)
@@ -57,17 +60,24 @@ pub struct RequestSender<'a> {
     pub actor: &'a str,
     /// The caller's account, if its token has a subject.
     pub account: Option<&'a Account>,
+    /// The user's account, if the caller acts as the deputy of that user.
+    pub absent_account: Option<&'a Account>,
 }
 
 impl<'a> RequestSender<'a> {
     /// Creates the sender from the fields of a command.
     pub fn new(actor: &'a str, account: Option<&'a Account>, context: &Context<'_>) -> Self {
-        Self { actor, account: account.filter(|_| context.machine_version.is_at_least(SIGNED_VALUES)) }
+        let account = account.filter(|_| context.machine_version.is_at_least(SIGNED_VALUES));
+        Self { actor, account, absent_account: None }
+    }
+
+    fn accounts(self) -> impl Iterator<Item = &'a Account> {
+        self.account.into_iter().chain(self.absent_account)
     }
 }
 
 /// Returns whether two accounts have the same subject. An empty issuer is unknown, so it matches any issuer.
-fn is_same_account(first: &Account, second: &Account) -> bool {
+pub(super) fn is_same_account(first: &Account, second: &Account) -> bool {
     let may_share_issuer = first.issuer == second.issuer || first.issuer.is_empty() || second.issuer.is_empty();
     !first.subject.is_empty() && first.subject == second.subject && may_share_issuer
 }
@@ -82,6 +92,7 @@ pub(super) fn begin(
     mut rules: SigningRules,
     declared: Vec<DeclaredValue>,
     watch_id: String,
+    matter: Matter,
     context: &Context<'_>,
 ) -> Result<(), String> {
     let mut signing = Signing::default();
@@ -96,6 +107,9 @@ pub(super) fn begin(
         }
     }
     signing.rules = Some(rules);
+    if context.machine_version.is_at_least(DEPUTIES) {
+        signing.matter = matter;
+    }
     if let Some(record) = run.nodes.get_mut(&node_ref) {
         record.signing = Some(Box::new(signing));
     }
@@ -186,9 +200,19 @@ pub(super) fn sign(
         time_ms: context.now_ms,
         distinct: signing.rules.as_ref().map(|rules| rules.distinct.clone()).unwrap_or_default(),
         account: sender.account.cloned(),
+        absent_account: sender.absent_account.cloned(),
         watch_id: signing.shown.as_ref().map(|shown| shown.watch_id.clone()).unwrap_or_default(),
     });
     signing.is_indexed = context.machine_version.is_at_least(LASTING_SIGNATURES);
+    let (signer, absent_user) = if sender.absent_account.is_some() { (sender.actor, user) } else { (user, "") };
+    let account = sender.account.filter(|account| account.name == signer).cloned().unwrap_or_default();
+    let given = GivenSignature {
+        account: Some(Account { name: signer.to_owned(), ..account }),
+        absent_user: absent_user.to_owned(),
+        excluded: signing.rules.as_ref().map(|rules| rules.excluded.clone()).unwrap_or_default(),
+        matter: signing.matter.clone(),
+        is_confirmed: false,
+    };
     // A form that opened before the upgrade to `SIGNED_VALUES` has not protected the values yet.
     protect_values(run, node_ref, context);
     if context.machine_version.is_at_least(LASTING_SIGNATURES) {
@@ -196,8 +220,11 @@ pub(super) fn sign(
     } else if context.machine_version.is_at_least(SIGNED_VALUES) {
         signed_values::record_signature(run, node_ref);
     }
-    if let Some(account) = sender.account {
+    for account in sender.accounts() {
         signed_values::record_signer(run, account, &mut context.related_runs);
+    }
+    if context.machine_version.is_at_least(DEPUTIES) {
+        capacities::record(run, &given, &mut context.related_runs);
     }
 }
 
@@ -236,7 +263,8 @@ fn refusal(run: &Run, node_ref: NodeRunRef, name: &str, account: Option<&Account
     for (_, record) in run.nodes.iter().filter(|(at, record)| **at != node_ref && is_related(record)) {
         let signature = record.signing.iter().flat_map(|signing| &signing.signature);
         let names = signature.clone().flat_map(|signature| [&signature.user, &signature.actor]);
-        let accounts = signature.flat_map(|signature| &signature.account).filter(|other| has_account(other));
+        let accounts = signature.flat_map(|signature| signature.account.iter().chain(&signature.absent_account));
+        let accounts = accounts.filter(|other| has_account(other));
         let mut signers = names.filter(|signer| person.has_name(signer)).chain(accounts.map(|other| &other.name));
         if signers.any(|signer| !rules.earlier_signers.contains(signer)) {
             return Some(format!("{name} has answered a related form, so this form needs another person."));
@@ -258,10 +286,44 @@ pub fn require_eligible(
     node_ref: NodeRunRef,
     user: &str,
     sender: RequestSender<'_>,
+    context: &Context<'_>,
 ) -> Result<(), Rejection> {
-    let mut names = std::iter::once(user).chain((!sender.actor.is_empty()).then_some(sender.actor));
-    let reason = names.find_map(|name| refusal(run, node_ref, name, sender.account.filter(|it| it.name == name)));
+    let Some(form) = signing(run, node_ref) else { return Ok(()) };
+    let account_of = |name: &str| sender.accounts().find(|it| it.name == name);
+    let names = std::iter::once(user).chain((!sender.actor.is_empty()).then_some(sender.actor));
+    let reason = names.clone().find_map(|name| refusal(run, node_ref, name, account_of(name))).or_else(|| {
+        let absent_user = sender.absent_account.map_or("", |absent| &absent.name);
+        names.filter(|name| *name != absent_user).find_map(|name| {
+            let candidate = Candidate { name, account: account_of(name), absent_user };
+            capacities::refusal(candidate, form, run, &context.related_runs)
+        })
+    });
     reason.map_or(Ok(()), |reason| Err(Rejection::new(RejectionCode::PermissionDenied, reason)))
+}
+
+/// Returns the owner with which a form opens. A barred user without a group keeps it after signing as a deputy, because
+/// an absence must not fail a run. The operators are told, and can assign the form (06/E-9124).
+///
+/// # Errors
+/// As for [`eligible_owner`].
+pub(super) fn first_owner(
+    run: &Run,
+    node_ref: NodeRunRef,
+    owner: Assignee,
+    context: &Context<'_>,
+) -> Result<Assignee, Rejection> {
+    let is_deputy = |user| capacities::has_signed_as_deputy(user, run, &context.related_runs);
+    match eligible_owner(run, node_ref, &owner, context) {
+        Err(_) if owner.user_id.as_deref().is_some_and(is_deputy) => Ok(owner.clone()),
+        result => result,
+    }
+}
+
+/// Records the barred user to whom a timer could not assign a signed form; an empty name clears that (06/E-9131).
+pub(super) fn set_barred_successor(run: &mut Run, node_ref: NodeRunRef, name: String) {
+    if let Some(signing) = run.nodes.get_mut(&node_ref).and_then(|record| record.signing.as_deref_mut()) {
+        signing.barred_successor = name;
+    }
 }
 
 /// Returns the owner for an assignment that the server makes by itself. If the user in `owner` may not answer, only the
@@ -269,11 +331,16 @@ pub fn require_eligible(
 ///
 /// # Errors
 /// The user may not answer, and there is no group.
-pub(super) fn eligible_owner(run: &Run, node_ref: NodeRunRef, owner: &Assignee) -> Result<Assignee, Rejection> {
+pub(super) fn eligible_owner(
+    run: &Run,
+    node_ref: NodeRunRef,
+    owner: &Assignee,
+    context: &Context<'_>,
+) -> Result<Assignee, Rejection> {
     match owner
         .user_id
         .as_deref()
-        .map_or(Ok(()), |user| require_eligible(run, node_ref, user, RequestSender::default()))
+        .map_or(Ok(()), |user| require_eligible(run, node_ref, user, RequestSender::default(), context))
     {
         Ok(()) => Ok(owner.clone()),
         Err(_) if owner.user_group.is_some() => Ok(Assignee { user_id: None, user_group: owner.user_group.clone() }),

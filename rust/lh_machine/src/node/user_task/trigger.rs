@@ -23,7 +23,7 @@ use crate::{
     run::{NodeRunRef, Run, TaskRunRef, failure, milliseconds, scope::RunScope, waits::deadline},
     state::Context,
     value,
-    version::{CORRECTED_INPUTS, FORM_ESCALATION},
+    version::{CORRECTED_INPUTS, DEPUTIES, FORM_ESCALATION},
 };
 
 /// Actions to schedule: the index in the node, and the due time in milliseconds since the epoch.
@@ -148,7 +148,12 @@ fn reassign_to(run: &mut Run, node_ref: NodeRunRef, reassign: &UtaReassign, due_
         }
     };
     // If the next user may not answer and has no group, the present user keeps the form (06/E-4702).
-    let Ok(owner) = signers::eligible_owner(run, node_ref, &owner) else { return };
+    let Ok(owner) = signers::eligible_owner(run, node_ref, &owner, context) else {
+        if context.machine_version.is_at_least(DEPUTIES) {
+            signers::set_barred_successor(run, node_ref, owner.user_id.unwrap_or_default());
+        }
+        return;
+    };
     if owner != assign::Assignee::default() && assign::assign(run, node_ref, owner, due_ms) {
         on_assigned(run, node_ref, context);
     }

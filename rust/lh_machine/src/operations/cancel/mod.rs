@@ -75,6 +75,9 @@ impl Operation for internal::CancelWfRun {
     }
 
     fn plan(&self, state: &State, run: &Run, stamp: &Stamp) -> Result<Cleanup, Rejection> {
+        if self.deletes {
+            crate::legal_holds::require_none(state, &run.tenant, key::root_id(&run.id()))?;
+        }
         // A deletion waits for the rescue instead, as if the cleanup had failed a moment later.
         if !self.force && !self.deletes {
             failed_cleanup::require_none(run)?;

@@ -8,28 +8,50 @@ use crate::{
     Effects, Stamp, State,
     admin::operation_outcome::Kind,
     effects::PendingMessage,
-    internal::{ContinueRescue, PendingOutcome, receive_message::Message},
+    internal::{ChildRun, ContinueRescue, PendingOutcome, receive_message::Message},
     key,
     limits::run_start,
-    pb::{TaskStatus, WfRunId},
-    run::{Run, TaskRunRef, advance, control::open_tasks},
+    pb::{LhStatus, TaskStatus, WfRunId},
+    run::{Run, TaskRunRef, advance, control::open_tasks, related_runs::RelatedRuns},
     state::Context,
 };
 
-/// Returns whether another run may take the place of this one: it has ended, and so have the attempts that its
-/// cancellation has interrupted.
+/// Returns whether another run may take the place of this one: it has ended, and so have the attempts and the
+/// runs below it that its cancellation has interrupted. A run without cleanup code ends before its children do.
 pub(crate) fn has_stopped(run: &Run) -> bool {
     let is_running = |at: &TaskRunRef| {
         run.task(*at).is_some_and(|task| task.status() == TaskStatus::TaskRunning)
             && run.nodes.get(&at.node_run).is_some_and(|record| record.activation.is_none())
     };
-    run.is_terminal()
-        && !(run.is_cancelled() && run.history.has_single_effects && open_tasks(run).iter().any(is_running))
+    let is_working = |child: &ChildRun| !child.is_deleted && (child.status() == LhStatus::Running || child.is_stopping);
+    let has_work = || open_tasks(run).iter().any(is_running) || run.children.values().any(is_working);
+    run.is_terminal() && !(awaits_its_work(run) && has_work())
+}
+
+fn awaits_its_work(run: &Run) -> bool {
+    run.is_cancelled() && run.history.has_single_effects
+}
+
+fn has_failed_cleanup_below(run: &Run) -> bool {
+    awaits_its_work(run) && run.children.values().any(|it| it.has_failed_cleanup || it.has_failed_cleanup_below)
+}
+
+/// Tells the parent of a run whether anything in or below that run is still cleaning up.
+pub(crate) fn notify_parent(run: &Run, related_runs: &mut RelatedRuns) {
+    let Some(id) = run.wf_run.id.as_ref().filter(|_| awaits_its_work(run)) else { return };
+    let Some(parent) = related_runs.parent(&run.tenant, id) else { return };
+    let facts = (run.is_terminal() && !has_stopped(run), has_failed_cleanup_below(run));
+    if parent.children.get(&id.id).is_none_or(|it| (it.is_stopping, it.has_failed_cleanup_below) == facts) {
+        return;
+    }
+    if let Some(child) = related_runs.parent_mut(&run.tenant, id).and_then(|parent| parent.children.get_mut(&id.id)) {
+        (child.is_stopping, child.has_failed_cleanup_below) = facts;
+    }
 }
 
 /// Returns whether the successor of a run may start. A failed cleanup could still free what the successor reserves.
 pub(crate) fn has_cleaned_up(run: &Run) -> bool {
-    has_stopped(run) && !run.has_failed_cleanup() && run.history.predecessor.is_none()
+    has_stopped(run) && !run.has_failed_cleanup() && !has_failed_cleanup_below(run) && run.history.predecessor.is_none()
 }
 
 /// Makes a run that was just replaced tell its `successor` of its end. Returns false if there is nothing to wait for.

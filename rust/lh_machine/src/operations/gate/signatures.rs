@@ -156,7 +156,7 @@ fn authorize(
 ) -> Result<Vec<ForcedChange>, Rejection> {
     if !forcing.is_forced {
         // A new run would not help with a failed step, and would repeat the finished ones, such as a payment.
-        let again = "Rerun it from its first signed form, so that people are asked again, or override the signatures.";
+        let again = "Rerun it from before the first void signature, so that people are asked again, or override the signatures.";
         let advice = match changes.first().map(|change| (change.kind(), change.cause(), &change.name)) {
             Some((Kind::SuppliedResult, ..)) => "Retry the step instead, or override the signatures.".to_owned(),
             Some((_, Cause::Continuation, name)) => format!("{name} has changed since it was signed. {again}"),

@@ -239,7 +239,7 @@ pub(super) fn switch_version(
         migration_state.specs.retain(|_, spec| spec.uid != run.spec.uid);
     }
     if number == 0 {
-        crate::index::choose_value_index(run, context.machine_version);
+        crate::index::choose_value_index(run, context.machine_version, context.definitions);
     }
     let missing = destination.thread(&name).into_iter().flat_map(|thread| &thread.variable_defs);
     let missing = missing.filter(|it| it.access_level() != pb::WfRunVariableAccessLevel::InheritedVar);

@@ -106,7 +106,7 @@ impl CommandBehavior for internal::RerunWfRun {
             rerun_start::withdraw_copied_attempts(&mut run);
         }
         run.wf_run.start_time = Some(timestamp(stamp.now_ms));
-        index::choose_value_index(&mut run, version);
+        index::choose_value_index(&mut run, version, &state.definitions);
         run.history.origin = Some(RerunOrigin {
             wf_run_id: Some(id.clone()),
             thread_run_number: step.thread,

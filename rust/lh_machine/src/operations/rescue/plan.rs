@@ -102,6 +102,7 @@ fn plan(reader: &PlanReader<'_>, id: &pb::WfRunId) -> Result<Option<RescuePlan>,
         supplied_result::failed_task(&run, thread, version).filter(|_| version.is_at_least(SUPPLIED_RESULTS));
     Ok(Some(RescuePlan {
         task_def: failed_task.map(|task| task.task_def).unwrap_or_default(),
+        has_nothing_to_skip: resumable_rescue::has_nothing_to_skip(&run),
         wf_run_id: Some(wf_run_id),
         thread_run_number,
         origin_wf_run_id: Some(run.id()),

@@ -206,6 +206,12 @@ pub(crate) fn first_cause(run: &Run) -> Option<&PendingOutcome> {
     causes(run).next()?
 }
 
+/// Returns whether a skip would only repeat the failure: no operation has caused it, or only skipped ones (03/E-8280).
+pub(crate) fn has_nothing_to_skip(run: &Run) -> bool {
+    let is_skipped = |pending: &PendingOutcome| pending.outcome.as_ref().is_some_and(|it| it.kind() == Kind::Skipped);
+    applies(run) && causes(run).all(|cause| cause.is_some_and(is_skipped))
+}
+
 /// Returns the child run whose failure is the first cause of this run's failure.
 pub fn causing_child(run: &Run) -> Option<pb::WfRunId> {
     let child = retries::awaited_child(first_cause(run)?)?;

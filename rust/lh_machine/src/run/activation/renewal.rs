@@ -108,6 +108,7 @@ pub fn next_generation(mut old: Box<Run>, renewal: Renewal, context: &mut Contex
     run.history.signed_inputs = renewal.signed_inputs;
     deployments::on_renewed(&mut run, &old, context);
     run.history.early_changes = std::mem::take(&mut old.history.early_changes);
+    run.history.lifted_holds = std::mem::take(&mut old.history.lifted_holds);
     run.history.is_watched_by_schedule = old.history.is_watched_by_schedule;
     run.history.key = std::mem::take(&mut old.history.key);
     run.history.given_key = std::mem::take(&mut old.history.given_key);

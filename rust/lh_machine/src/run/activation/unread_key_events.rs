@@ -2,12 +2,14 @@
 //!
 //! A key gives each event to one run. That run may be stopped or have failed, or its code may have given up the
 //! `receive` a moment earlier. The event would then be lost, although another run could use it.
+//!
+//! The events that it has read leave their keys when its history is deleted (05/E-8151).
 
 use std::collections::BTreeMap;
 
 use super::renewal;
 use crate::{
-    internal::{PostedEvent, ReturnCorrelatedEvent, receive_message::Message},
+    internal::{PostedEvent, ReleaseCorrelatedEvents, ReturnCorrelatedEvent, receive_message::Message},
     pb,
     run::{
         Run, history,
@@ -52,5 +54,24 @@ pub(crate) fn return_all(run: &mut Run, context: &mut Context<'_>) {
         let message = ReturnCorrelatedEvent { id: Some(key.clone()), guid: id.guid };
         correlation::send(run, &key, Message::ReturnCorrelatedEvent(message), context);
         events::set_returned(run, posted);
+    }
+}
+
+/// Lets the keys remove the events that a run has used, because its history is being deleted. If a rerun has got the
+/// unread ones, they go with that rerun.
+pub(crate) fn release_used(run: &Run, context: &mut Context<'_>) {
+    let passed_on = if history::taken_over_by(&run.history).is_some() { unread(run) } else { Vec::new() };
+    let mut guids: BTreeMap<(String, &str), Vec<String>> = BTreeMap::new();
+    for posted in run.events.external_events().filter(|posted| posted.is_exclusive && !posted.is_returned) {
+        let Some(event) = posted.event.as_ref().filter(|event| event.claimed) else { continue };
+        if let Some((name, guid)) = event.id.as_ref().map(events::names).filter(|_| !passed_on.contains(posted)) {
+            guids.entry((name, &posted.key)).or_default().push(guid);
+        }
+    }
+    for ((name, key), guids) in guids {
+        let id =
+            pb::CorrelatedEventId { key: key.to_owned(), external_event_def_id: Some(pb::ExternalEventDefId { name }) };
+        let message = ReleaseCorrelatedEvents { id: Some(id.clone()), guids };
+        correlation::send(run, &id, Message::ReleaseCorrelatedEvents(message), context);
     }
 }

@@ -2,13 +2,13 @@
 //!
 //! When a run ends, its own version sets the retention period. When that period is over, the run is *reviewed* before
 //! it is deleted. It stays if the latest version of its workflow has a longer period (03/E-5430), if its parent
-//! still needs it (03/E-1203), if it goes with its parent (03/E-8150), or if it waits for a rescue (03/E-7530). It is
-//! then reviewed again later, at intervals that grow with its age.
+//! still needs it (03/E-1203), if it goes with its parent (03/E-8150), if it waits for a rescue (03/E-7530), or if
+//! its case has a legal hold (07/E-8171). It is then reviewed again later, at intervals that grow with its age.
 
 use crate::{
     MachineVersion, State,
     internal::deadline::Kind,
-    key,
+    key, legal_holds,
     operations::rescue::{
         cancelled_children,
         resumable_rescue::{self, ChildRescue},
@@ -74,12 +74,17 @@ pub(crate) fn end_ms(state: &State, run: &Run, now_ms: i64, version: MachineVers
 
 /// Returns the time of the next review of a run whose retention timer has fired; `None` if the run is deleted now.
 pub(crate) fn next_review_ms(state: &State, run: &Run, now_ms: i64, version: MachineVersion) -> Option<i64> {
-    let is_deleted = run.history.is_deleted_at_end && !run.has_failed_cleanup();
-    if run.is_being_deleted() || run.history.renewal.is_some() || is_deleted {
+    if run.is_being_deleted() || run.history.renewal.is_some() {
         return None;
     }
     let end_ms = run.wf_run.end_time.as_ref().map_or(0, milliseconds);
     let age_ms = now_ms - end_ms;
+    if legal_holds::is_held(state, run) {
+        return Some(now_ms + age_ms.clamp(EXTENSION_MS_MIN, EXTENSION_MS_MAX));
+    }
+    if run.history.is_deleted_at_end && !run.has_failed_cleanup() {
+        return None;
+    }
     if version.is_at_least(LATEST_RETENTION) {
         // Without a period, the latest version keeps runs for ever.
         let period_ms = latest_seconds(state, run, has_failed(run)).unwrap_or(i64::MAX).saturating_mul(1000);

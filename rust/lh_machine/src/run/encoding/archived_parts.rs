@@ -1,4 +1,4 @@
-//! Moves the data of a large run that no longer changes into separate records (decision 033).
+//! Moves the data of a large run that no longer changes into separate records (decision 003).
 //!
 //! A flush writes the whole record of a changed run. If the run has 100,000 ended threads, each flush would write all
 //! of them again. So archived ThreadRuns (completed threads that the public WfRun no longer lists) with their

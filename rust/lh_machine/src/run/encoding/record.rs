@@ -93,6 +93,8 @@ pub fn encode(run: &mut Run, is_short: bool) -> Vec<u8> {
         TreeRecord::Schedule(schedule) => writer.put_message(60, &**schedule),
         TreeRecord::KeptSignature(kept) => writer.put_message(570, &**kept),
         TreeRecord::SignatureLedger(ledger) => writer.put_message(571, &**ledger),
+        TreeRecord::LegalHolds(holds) => writer.put_message(701, &**holds),
+        TreeRecord::HeldItem(item) => writer.put_bytes(702, item),
     }
     if let Some(migration) = &run.migration {
         writer.put_message(70, &migration.to_record());
@@ -232,13 +234,13 @@ pub fn into_run(
         history,
         kept_signature,
         signature_ledger,
+        legal_holds,
+        held_item,
     } = record;
-    let of_signatures =
-        kept_signature.map(TreeRecord::KeptSignature).or(signature_ledger.map(TreeRecord::SignatureLedger));
     let wf_run = wf_run.unwrap_or_default();
-    let is_wf_run = spec.uid != 0; // only a WfRun has a WfSpec
+    let kind = TreeRecord::of_case(kept_signature, signature_ledger, legal_holds, held_item)
+        .unwrap_or_else(|| TreeRecord::of_stored(spec.uid != 0, correlation, schedule));
     let children = crate::run::related_runs::by_id(children);
-    let queued_threads = queued.into_iter().filter_map(|it| Some((it.thread.as_ref()?.number, it))).collect();
     let mut run = Run {
         key,
         tenant: tenant.into(),
@@ -251,7 +253,7 @@ pub fn into_run(
         has_early_events: crate::run::related_runs::has_early_events(&children),
         children,
         archived_threads: archived.into_iter().map(|thread| (thread.number, thread)).collect(),
-        queued_threads,
+        queued_threads: queued.into_iter().filter_map(|it| Some((it.thread.as_ref()?.number, it))).collect(),
         may_have_halted_in_queue: true,
         thread_waits: ThreadWaits::default(),
         cursor: 0,
@@ -261,7 +263,7 @@ pub fn into_run(
         events: RunEvents::of_record(external_events, workflow_events, workflow_event_counts),
         registrations: correlation::of_records(registrations),
         call_counts: call_counts.into_iter().map(|call| (call.digest, call.count)).collect(),
-        kind: of_signatures.unwrap_or_else(|| TreeRecord::of_stored(is_wf_run, correlation, schedule)),
+        kind,
         reported_status: None,
         history: history.unwrap_or_default(),
         migration: migrated.map(Box::new),

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    internal::{self, Correlation, KeptSignature, Schedule, SignatureLedger},
+    internal::{self, Correlation, KeptSignature, LegalHolds, Schedule, SignatureLedger},
     key,
     node::thread_waits::ThreadWaits,
     pb,
@@ -32,6 +32,10 @@ pub enum TreeRecord {
     KeptSignature(Box<KeptSignature>),
     /// The list of such signatures in a tree.
     SignatureLedger(Box<SignatureLedger>),
+    /// The legal holds of a tree.
+    LegalHolds(Box<LegalHolds>),
+    /// A serialized `HeldItem`, which only a legal hold has kept.
+    HeldItem(Vec<u8>),
 }
 
 impl TreeRecord {
@@ -43,6 +47,17 @@ impl TreeRecord {
             (None, Some(schedule)) => Self::Schedule(Box::new(schedule)),
             (None, None) => Self::EarlyEvents,
         }
+    }
+
+    /// Determines the kind of a stored record that keeps something for its whole tree; `None` for any other record.
+    pub fn of_case(
+        signature: Option<Box<KeptSignature>>,
+        ledger: Option<Box<SignatureLedger>>,
+        holds: Option<Box<LegalHolds>>,
+        item: Option<Vec<u8>>,
+    ) -> Option<Self> {
+        let of_signatures = signature.map(Self::KeptSignature).or(ledger.map(Self::SignatureLedger));
+        of_signatures.or(holds.map(Self::LegalHolds)).or(item.map(Self::HeldItem))
     }
 
     /// Returns the state of the correlation key.

@@ -138,15 +138,14 @@ fn record_place(run: &mut Run, place: NodeRunRef) {
 
 /// Records the account that has answered a signed form.
 pub fn record_signer(run: &mut Run, account: &Account, related_runs: &mut RelatedRuns) {
-    let add = |run: &mut Run| {
+    change_lineage(run, related_runs, |run| {
         let signers = &mut run.history.signed_values.get_or_insert_default().signers;
         signers.retain(|known| known != account);
         if signers.len() == SIGNERS_MAX {
             signers.remove(0);
         }
         signers.push(account.clone());
-    };
-    change_lineage(run, related_runs, add);
+    });
 }
 
 /// Lists the signature of a NodeRun, which was all that machine version 21 kept for the next generation (06/E-5776).
@@ -194,6 +193,7 @@ pub fn correction_authors<'a>(run: &'a Run, related_runs: &'a RelatedRuns) -> im
 pub fn of_next_generation(old: &Run, version: MachineVersion) -> Option<Box<SignedValues>> {
     let SignedValues {
         signers,
+        given_signatures,
         signatures,
         mut deleted_signatures,
         awaits_first_signature,
@@ -211,6 +211,7 @@ pub fn of_next_generation(old: &Run, version: MachineVersion) -> Option<Box<Sign
     Some(Box::new(SignedValues {
         first_positions: [(BEFORE_START.thread, BEFORE_START.position)].into(),
         signers,
+        given_signatures,
         deleted_signatures,
         awaits_first_signature,
         opened_forms,

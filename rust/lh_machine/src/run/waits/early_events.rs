@@ -119,6 +119,13 @@ pub(crate) fn change_children(state: &mut State, key: &[u8], change: impl FnOnce
     }
 }
 
+/// Changes the pseudo children of an id, whether it has a run or not.
+pub(crate) fn change_any_children(state: &mut State, key: &[u8], change: impl FnOnce(&mut Children)) {
+    let Some(mut run) = state.take_run(key) else { return change_children(state, key, change) };
+    change(&mut run.children);
+    state.put_run(run);
+}
+
 /// Records in the nearest existing ancestor, or in a record under the root id, whether events wait for this id.
 pub(crate) fn record(state: &mut State, tenant: &str, id: &WfRunId, exist: bool) {
     let Some((above, depth)) = nearest_existing_ancestor(state, tenant, id) else { return };

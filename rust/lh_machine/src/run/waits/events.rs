@@ -1,7 +1,7 @@
 //! Stores the ExternalEvents that were posted to a WfRunId, and the WorkflowEvents that its run has thrown (spec 05).
 //!
 //! Both are part of the run's record. If a run has thrown many WorkflowEvents, they get records of their own (decision
-//! 015). Events that were posted to an id without a WfRun are [`crate::run::waits::early_events::EarlyEvents`].
+//! 003). Events that were posted to an id without a WfRun are [`crate::run::waits::early_events::EarlyEvents`].
 //!
 //! An ExternalEvent is *unclaimed* until a waiting NodeRun or an interrupt *claims* it, which has nothing to do with a
 //! worker's claim of a task. A NodeRun takes the oldest eligible event, by the *sequence* that numbers the events in

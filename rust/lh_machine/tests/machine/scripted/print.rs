@@ -94,6 +94,7 @@ pub fn message(message: &OutboxMessage) -> String {
         }
         Message::AwaitCorrelation(message) => format!("message awaits {}\n", key_of(&message.id)),
         Message::ReturnCorrelatedEvent(_) => "message return event".to_owned(),
+        Message::ReleaseCorrelatedEvents(message) => format!("message releases {}\n", key_of(&message.id)),
         Message::StopAwaitingCorrelation(message) => format!("message leaves {}\n", key_of(&message.id)),
         Message::StartRefused(message) => format!("message refuses {} {}\n", message.schedule_id, message.scheduled_ms),
         Message::RunWf(message) => {

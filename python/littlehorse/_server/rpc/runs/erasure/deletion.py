@@ -11,10 +11,11 @@ from littlehorse._server.engine_port import METADATA_SHARD
 from littlehorse._server.errors import Code, RpcError, invalid
 from littlehorse._server.internal.command_pb2 import Command, EraseChanges
 from littlehorse._server.internal.record_pb2 import Changes
-from littlehorse._server.rpc.runs.erasure import server_records
+from littlehorse._server.rpc.runs.erasure import recording, server_records
 from littlehorse._server.rpc.runs.erasure.feed_records import feed_records, runs_in
 from littlehorse._server.rpc.runs.erasure.matching import Subject
 from littlehorse._server.rpc.runs.erasure.signed_cases import signed_roots
+from littlehorse._server.rpc.runs.legal_holds import require_no_hold
 from littlehorse._server.rpc.runs.signatures import delete_kept
 from littlehorse._server.search.run_index import open_index
 from littlehorse._server.search.store_views import SEARCH_SECONDS, refuse_if_stopped
@@ -37,37 +38,47 @@ COMMAND_BYTES = 1 << 20
 
 def erase(services: Services, call: Call, request: EraseWfRunsRequest) -> EraseWfRunsResponse:
     """Deletes the runs, their signatures, and their changes in the change feed, where a notice replaces them."""
-    if len(request.wf_runs) > ERASED_MAX:
-        raise invalid(f"wf_runs must contain at most {ERASED_MAX} ids.")
+    for field in ("wf_runs", "correlated_events", "schedules"):
+        if len(getattr(request, field)) > ERASED_MAX:
+            raise invalid(f"{field} must contain at most {ERASED_MAX} ids.")
     refuse_if_stopped(services.stopped_shards(), "Nothing was erased")
+    if not all(id.id for id in request.wf_runs):
+        raise invalid("wf_runs contains an empty id.")
+    # A restore lifts the holds from before this time, so it must precede their check.
+    time_ms = services.clock_ms()
+    require_no_hold(services, call.tenant, request.wf_runs)
+    _check_signatures(services, call, request)
+    subject = Subject(request.variable, request.value) if request.variable or request.value else None
+    entries = [] if subject is None else [*server_records.quoting_values(services, call.tenant, subject)]
+    recording.record(services, call.tenant, request, entries, time_ms)
+    if subject is not None:
+        server_records.clear(services, call.tenant, subject)
+    return EraseWfRunsResponse(changes=delete(services, call.tenant, request))
+
+
+def delete(services: Services, tenant: str, request: EraseWfRunsRequest) -> int:
+    """Deletes the objects of a request that has passed its checks. Returns the number of removed changes."""
     by_shard: defaultdict[int, list[WfRunId]] = defaultdict(list)
     runs = [id for id in request.wf_runs if not is_signature_record(id)]
     for id in runs:
-        if not id.id:
-            raise invalid("wf_runs contains an empty id.")
-        by_shard[_shard_of(services, call.tenant, id)].append(id)
-    _check_signatures(services, call, request)
-    if request.variable or request.value:
-        server_records.clear(services, call.tenant, Subject(request.variable, request.value))
+        by_shard[_shard_of(services, tenant, id)].append(id)
     for shard, ids in by_shard.items():
-        _propose(services, shard, [Command(tenant=call.tenant, delete_wf_run=DeleteWfRunRequest(id=id)) for id in ids])
-    for id in _wait_for_deletion(services, call.tenant, runs):
-        command = Command(tenant=call.tenant, erase_changes=EraseChanges(early_events=id))
-        _propose(services, _shard_of(services, call.tenant, id), [command])
-    delete_kept(services, call.tenant, request.wf_runs)
+        propose(services, shard, [Command(tenant=tenant, delete_wf_run=DeleteWfRunRequest(id=id)) for id in ids])
+    for id in _wait_for_deletion(services, tenant, runs):
+        command = Command(tenant=tenant, erase_changes=EraseChanges(early_events=id))
+        propose(services, _shard_of(services, tenant, id), [command])
+    delete_kept(services, tenant, request.wf_runs)
     # A run that has moved has changes in the feeds of several shards.
     shards = range(count_shards_with_runs(services))
-    removed = sum(_erase_changes(services, call.tenant, shard, request) for shard in shards)
+    removed = sum(_erase_changes(services, tenant, shard, request) for shard in shards)
     # The notices come last: a reader that gets a notice finds no older change of the run. Each shard gets the
     # command, because it makes the servers compact their files, and any shard may have lost schedules and events.
     for shard in shards:
-        _propose(
-            services, shard, [Command(tenant=call.tenant, erase_changes=EraseChanges(erased_runs=by_shard[shard]))]
-        )
+        propose(services, shard, [Command(tenant=tenant, erase_changes=EraseChanges(erased_runs=by_shard[shard]))])
     # The metadata group gets the command too, because it reaches every server. That includes a server whose replicas
     # have moved away, but whose log still has their entries.
-    _propose(services, METADATA_SHARD, [Command(tenant=call.tenant, erase_changes=EraseChanges())])
-    return EraseWfRunsResponse(changes=removed)
+    propose(services, METADATA_SHARD, [Command(tenant=tenant, erase_changes=EraseChanges())])
+    return removed
 
 
 def _check_signatures(services: Services, call: Call, request: EraseWfRunsRequest) -> None:
@@ -83,7 +94,8 @@ def _shard_of(services: Services, tenant: str, id: WfRunId) -> int:
     return next(shards_of_tree(services, tenant, id))
 
 
-def _propose(services: Services, shard: int, commands: list[Command]) -> None:
+def propose(services: Services, shard: int, commands: list[Command]) -> None:
+    """Has a shard apply commands. Raises UNAVAILABLE."""
     for start in range(0, len(commands), COMMANDS_AT_ONCE):
         serialized = [it.SerializeToString() for it in commands[start : start + COMMANDS_AT_ONCE]]
         for error in filter(None, services.engine.propose(shard, serialized, COMMAND_TIMEOUT_MS)):
@@ -136,8 +148,8 @@ def _erase_changes(services: Services, tenant: str, shard: int, request: EraseWf
                 number=number, changes=Changes(changes=kept).SerializeToString()
             ).ByteSize()
             if command_bytes > COMMAND_BYTES:
-                _propose(services, shard, [Command(tenant=tenant, erase_changes=command)])
+                propose(services, shard, [Command(tenant=tenant, erase_changes=command)])
                 command, command_bytes = EraseChanges(), 0
     if command.records:
-        _propose(services, shard, [Command(tenant=tenant, erase_changes=command)])
+        propose(services, shard, [Command(tenant=tenant, erase_changes=command)])
     return removed

@@ -23,6 +23,7 @@ from typing import NamedTuple
 from google.protobuf.message import Message
 
 from littlehorse._connection.admin.admin_pb2 import FindWfRunsByValueRequest, FindWfRunsByValueResponse
+from littlehorse._connection.admin.legal_holds_pb2 import HeldItem
 from littlehorse._definitions.spec_extensions import ACTIVATION_NODE
 from littlehorse._server.data_services import Call
 from littlehorse._server.errors import invalid
@@ -30,6 +31,7 @@ from littlehorse._server.internal.record_pb2 import Changes, Correlation, NodeRe
 from littlehorse._server.rpc.runs.erasure import series, server_records
 from littlehorse._server.rpc.runs.erasure.feed_records import feed_records, runs_in
 from littlehorse._server.rpc.runs.erasure.matching import Evidence, Subject
+from littlehorse._server.rpc.runs.erasure.recording import path_of_key
 from littlehorse._server.rpc.runs.erasure.signed_cases import signed_roots
 from littlehorse._server.search.run_index import RunIndex, open_index, whole_record, with_large_values
 from littlehorse._server.search.store_views import SEARCH_SECONDS
@@ -165,15 +167,18 @@ class _Page:
 
     def _add_run(self, index: RunIndex, view: View, path: tuple[str, ...], *, is_chosen: bool) -> bool:
         """Examines the records of a run, a schedule or a correlation key. Returns whether it is erased."""
-        id, evidence = _id_of(path), Evidence(self.subject)
+        id, evidence = id_of(path), Evidence(self.subject)
         owner: tuple[str, Message] | None = None
         correlation: Correlation | None = None
         received: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
         for message in self._messages(view, id):
             evidence.add(message)
             if isinstance(message, RunRecord):
-                owner = _object_in(message, id)
+                owner = object_in(message, id)
                 correlation = message.correlation if message.HasField("correlation") else None
+                if message.HasField("held_item"):  # an earlier part of a run that a legal hold keeps
+                    evidence.add(item := HeldItem.FromString(message.held_item))
+                    owner = "wf_run", item.wf_run_id
             if isinstance(message, RunRecord | NodeRecord):
                 for definition, key, guid in series.received_events(message):
                     received[definition, key].add(guid)
@@ -194,7 +199,7 @@ class _Page:
 
         An event that an erased run has `received` counts as the person's, unless a run that stays reads the key too.
         """
-        messages = self._find_messages(index, WfRunId(id=f"{id.external_event_def_id.name}/{id.key}"))
+        messages = self._find_messages(index, id_of(path_of_key(id)))
         correlation = next((it.correlation for it in messages if isinstance(it, RunRecord)), Correlation())
         if received and any(self._surviving_run(index, it) is not None for it in series.readers(correlation)):
             received = ()
@@ -298,7 +303,8 @@ class _Page:
         return is_erased
 
 
-def _id_of(path: Iterable[str]) -> WfRunId:
+def id_of(path: Iterable[str]) -> WfRunId:
+    """Returns the id of the record with these ids, from the root of its tree on."""
     root, *below = path
     id = WfRunId(id=root)
     for part in below:
@@ -306,7 +312,7 @@ def _id_of(path: Iterable[str]) -> WfRunId:
     return id
 
 
-def _object_in(record: RunRecord, id: WfRunId) -> tuple[str, Message] | None:
+def object_in(record: RunRecord, id: WfRunId) -> tuple[str, WfRunId | CorrelatedEventId | ScheduledWfRunId] | None:
     """Returns the kind and the id of the object of a record, as in a ValueMention.
 
     None if the record only refers to runs: to runs that wait for a key, or to the children of a deleted run.

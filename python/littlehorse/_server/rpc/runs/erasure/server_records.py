@@ -4,18 +4,28 @@ notification channels have reported."""
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from typing import Any
 from urllib.parse import unquote_plus
 
+from google.protobuf.empty_pb2 import Empty
+
 from littlehorse._connection.admin.admin_pb2 import SavedView
-from littlehorse._server.definitions import Kind, MetadataChange, StoredDefinition
+from littlehorse._server.backup.erasures.record import entry_digest
+from littlehorse._server.definitions import Kind, MetadataChange, StoredDefinition, deletion
 from littlehorse._server.jobs.repair_job import DONE
 from littlehorse._server.rpc.runs.erasure.matching import MASK, Subject
 from littlehorse._server.services import Services
 
 # A description of a record, and its new value; None deletes it.
 Rewrite = tuple[str, bytes | None]
+# The kinds that a restored server deletes, because it lacks the value to mask, each with the kind that it is part of.
+_DISPENSABLE = {
+    Kind.REPAIR: Kind.REPAIR,
+    Kind.REPAIR_RESULTS: Kind.REPAIR,
+    Kind.ACKNOWLEDGEMENT: Kind.ACKNOWLEDGEMENT,
+    Kind.SAVED_VIEW: Kind.SAVED_VIEW,
+}
 
 
 def describe(services: Services, tenant: str, subject: Subject) -> list[str]:
@@ -38,6 +48,35 @@ def clear(services: Services, tenant: str, subject: Subject) -> None:
             return change
 
         services.definitions.change(evaluate)
+
+
+def quoting_values(services: Services, tenant: str, subject: Subject) -> Iterator[bytes]:
+    """Yields what `delete_recorded` must find: the records that quote the value, and such causes of channels."""
+    for (kind, stored), (_, rewritten) in _rewrites(services, tenant, subject):
+        if kind in _DISPENSABLE:
+            yield stored.value
+        elif rewritten is not None:
+            causes = json.loads(stored.value)["reported"].keys() - json.loads(rewritten)["reported"].keys()
+            yield from (cause.encode() for cause in causes)
+
+
+def delete_recorded(services: Services, tenant: str, digests: Collection[str]) -> int:
+    """Deletes the records and causes that have these digests, and returns their number. A repair goes as a whole."""
+    definitions = services.definitions
+    stored = [(kind, it) for kind in _DISPENSABLE for it in definitions.all(kind, tenant)]
+    names = {(_DISPENSABLE[kind], it.name) for kind, it in stored if entry_digest(it.value) in digests}
+    doomed = [it for kind, it in stored if (_DISPENSABLE[kind], it.name) in names]
+    # A match goes last, so that the next attempt finds it if this one is interrupted.
+    changes = [deletion(it) for it in sorted(doomed, key=lambda it: entry_digest(it.value) in digests)]
+    for it in definitions.all(Kind.NOTIFICATION_CHANNEL, tenant):
+        channel = json.loads(it.value)
+        kept = {key: at for key, at in channel["reported"].items() if entry_digest(key.encode()) not in digests}
+        if len(kept) < len(channel["reported"]):
+            changes.append(MetadataChange(Empty()))
+            changes[-1].put(it.key, json.dumps(channel | {"reported": kept}, sort_keys=True).encode(), it)
+    for change in changes:
+        definitions.write(change)
+    return len(changes)
 
 
 def _rewrites(

@@ -24,6 +24,9 @@ import { ServersPage } from "./pages/servers";
 import { SignaturesPage } from "./pages/signature-export";
 import { TasksPage } from "./pages/tasks";
 import { WorkflowPage, WorkflowsPage } from "./pages/workflow";
+import { CasesPage } from "./people/cases";
+import { PeoplePage } from "./people/people";
+import { PersonalPage } from "./people/personal";
 import { SavedViews, SaveView } from "./saved";
 import { OFFLINE, useConnection, useView } from "./server";
 import { Preferences, Tenant } from "./preferences";
@@ -48,6 +51,9 @@ const PAGES: Record<string, (props: { fields: URLSearchParams }) => preact.JSX.E
   definitions: Definitions,
   access: AccessPage,
   inbox: InboxPage,
+  personal: PersonalPage,
+  people: PeoplePage,
+  cases: CasesPage,
   signatures: SignaturesPage,
   found: FoundPage,
   login: LoginPage,
@@ -56,7 +62,7 @@ interface Entry { page: IconName; title: string; key: string; also?: string[] }
 // Operation, definitions, and the inbox for people without knowledge of either. `also` lists the subpages of an entry.
 const GROUPS: Entry[][] = [
   [
-    { page: "now", title: "Now", key: "n", also: ["notifications"] },
+    { page: "now", title: "Now", key: "n", also: ["notifications", "people"] },
     { page: "runs", title: "Runs", key: "r", also: ["run", "repair", "compare"] },
     { page: "tasks", title: "Tasks and workers", key: "t" },
     { page: "servers", title: "Servers", key: "s" },
@@ -68,7 +74,7 @@ const GROUPS: Entry[][] = [
     { page: "definitions", title: "Definitions", key: "d" },
     { page: "access", title: "Access", key: "a" },
   ],
-  [{ page: "inbox", title: "Inbox", key: "i" }, { page: "signatures", title: "Signatures", key: "u" }],
+  [{ page: "inbox", title: "Inbox", key: "i", also: ["personal"] }, { page: "cases", title: "My cases", key: "c" }, { page: "signatures", title: "Signatures", key: "u" }],
 ];
 const ENTRIES = GROUPS.flat();
 const PAGE_SUGGESTIONS = ENTRIES.map(({ page, title }) => ({ kind: "page", title, page, fields: {} }));

@@ -12,12 +12,14 @@ import { useProfile } from "./inbox/user";
 import { closePages, guardLinks } from "./links";
 import { LoginPage } from "./pages/login";
 import { Waiting } from "./parts";
+import { ClosedActions } from "./permitted";
 import { theme } from "./preferences";
 import { connect, useConnection } from "./server";
 import { stored } from "./stored";
 import "./style.css";
 import "./inbox/inbox.css";
 import "./pages/signatures.css";
+import "./people/people.css";
 import { showEverything } from "./text";
 
 // The frame of the previous visit, so that a page need not wait for the profile. It grants nothing.
@@ -40,7 +42,8 @@ function App() {
   if (needsLogin) return <main class="alone"><Brand /><LoginPage /></main>;
   if (frame === "clerk" || (!frame && error && page === "inbox")) return <ClerkFrame name={profile?.name} />;
   // During an outage, operators need the page of the servers.
-  return frame || error ? <OperatorFrame /> : <main class="alone"><Waiting /></main>;
+  if (!frame && !error) return <main class="alone"><Waiting /></main>;
+  return <ClosedActions.Provider value={profile?.closedActions ?? []}><OperatorFrame /></ClosedActions.Provider>;
 }
 
 showEverything();

@@ -5,6 +5,7 @@ import { read } from "./address";
 import { useEntering } from "./drafts";
 import { Icon } from "./icons";
 import { Action } from "./parts";
+import { IfPermitted } from "./permitted";
 import { useView, write } from "./server";
 import { stored } from "./stored";
 
@@ -88,13 +89,13 @@ export function SaveView() {
             <fieldset class="field">
               <legend>For</legend>
               <label class="choice"><input type="radio" name="view-for" checked={!isForTeam} onChange={() => share(false)} /> me, in this browser</label>
-              <label class="choice"><input type="radio" name="view-for" checked={isForTeam} onChange={() => share(true)} /> the team</label>
+              <IfPermitted to="operate"><label class="choice"><input type="radio" name="view-for" checked={isForTeam} onChange={() => share(true)} /> the team</label></IfPermitted>
             </fieldset>
             <p class="actions"><Action isMain act={save}>Save</Action><button type="button" onClick={close}>Cancel</button></p>
             {mine.length + team.length > 0 && (
               <ul class="saved-list" aria-label="All saved views">
                 {mine.map((view) => <li key={`own ${view.name}`}><bdi class="short">{view.name}</bdi><Action act={async () => setOwn(mine.filter((one) => one.name !== view.name))}>Delete</Action></li>)}
-                {team.map((view) => <li key={`team ${view.name}`}><bdi class="short">{view.name}</bdi><Action act={() => write("DeleteSavedView", { name: view.name })} ask="Delete it for the whole team?">Delete</Action></li>)}
+                {team.map((view) => <li key={`team ${view.name}`}><bdi class="short">{view.name}</bdi><IfPermitted to="operate"><Action act={() => write("DeleteSavedView", { name: view.name })} ask="Delete it for the whole team?">Delete</Action></IfPermitted></li>)}
               </ul>
             )}
           </form>

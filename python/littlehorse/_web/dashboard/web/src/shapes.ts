@@ -26,12 +26,16 @@ export interface Failures {
   count: number; first: number; last: number; sample: string; acknowledged: { at: number; by: string } | null;
 }
 /** `parents`: the runs that failed only because they waited for these. `outage`: the place of the same cause in `Now.failing`. */
-export interface Incident extends Failures { bug: { exception: string; place: string } | null; isJob: boolean; isCurrent: boolean; parents: Failures[]; versions: string[]; outage: number | null }
+export interface Incident extends Failures { bug: { exception: string; place: string } | null; isOfCleanup: boolean; isJob: boolean; isCurrent: boolean; hasFailedSince: boolean; parents: Failures[]; versions: string[]; outage: number | null }
 /** Of the `runs` of a version and later ones, `failed` failed at a step; at least as many, unless `isExact`. */
 export interface VersionShare { version: string; failed: number; runs: number; isExact: boolean }
 
 export interface Queue {
   name: string; title: string; isOfWorkflow: boolean; waiting: number; oldest: number | null; workers: { id: string; heardOf: number }[];
+  /** Tasks wait, and no worker takes them, even if some are still listed. */
+  isUnserved: boolean;
+  /** Why a worker has declined the oldest task of an unserved queue; empty if none has. */
+  declineReason: string;
 }
 
 /** The tasks whose attempts keep failing with one error, with some of their runs. `retried`: those whose calls are in a backoff. */
@@ -46,7 +50,7 @@ export interface Advice { tone: "bad" | "wait" | "busy" | "good"; text: string }
 export interface Now {
   servers: Advice[]; failed: number; failedEarlier: number; failures: Incident[]; share: VersionShare | null; known: Incident[]; exceptions: Incident[];
   leftOut: number; days: number; queues: Queue[]; paused: Queue[]; repairs: Repair[]; handlers: FailedHandlers[];
-  failing: Outage[]; hasStopped?: boolean; needsPerson: boolean; gaps?: string[]; halted: Row[]; waiting: Row[]; recent: Row[];
+  failing: Outage[]; retrying: string[]; hasStopped?: boolean; needsPerson: boolean; gaps?: string[]; halted: Row[]; waiting: Row[]; recent: Row[];
 }
 
 /** The failed handlers of one event of a workflow. A blocked handler waits at its failed call; any other has ended. */
@@ -126,7 +130,7 @@ export interface Run {
   result: Value | null; about: Named[]; stands: WaitReason[]; handlers: WaitReason[]; rescue: Rescue | null; others: number; threads: Thread[];
   events: { name: string; guid: string; came: number; content: Value }[];
   children: { id: string; workflow: string; status: string }[];
-  origin: { run: string; step: string } | null; reruns: string[]; scheduled: string | null; starter: string; isCancelling: boolean;
+  origin: { run: string; step: string } | null; reruns: string[]; scheduled: string | null; starter: string; isCancelling: boolean; hasFailedCleanup: boolean;
   failedHandlers: { event: string; message: string; time: number; isHeld: boolean; state: string }[]; canMoveHandlers: boolean;
   corrections: { name: string; thread: number; before: Value; value: Value; time: number; principal: string; tasks: string[] }[];
   positions: { thread: number; position: number; state: string; lines: SourceLine[] }[]; traceback: string;

@@ -1,4 +1,4 @@
-//! Lets the workflows of a tree catch up from the top (03/E-4460, decision 112).
+//! Lets the workflows of a tree catch up from the top (03/E-4460, decision 098).
 //!
 //! Suppose that a parent's timeout around a child run has expired while no worker was there. If the child's activation
 //! came first, the child could complete although its parent is about to cancel it, and so would never clean up. The

@@ -1,7 +1,7 @@
 //! Stores the large VariableValues of a run in separate records, so that repeated data is stored once.
 //!
-//! That covers equal values, and what a value has in common with earlier values, such as a list that grows (decisions
-//! 034 and 064). When a record is written, its large values are removed from the serialized record, which refers to
+//! That covers equal values, and what a value has in common with earlier values, such as a list that grows (decision
+//! 034). When a record is written, its large values are removed from the serialized record, which refers to
 //! them instead ([`LargeValues::extract`]). When it is read, they are inserted again ([`read_whole`]). No other code
 //! depends on where a value is stored.
 //!

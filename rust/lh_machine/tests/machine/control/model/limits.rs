@@ -148,11 +148,14 @@ impl Model<'_> {
         for at in (0..self.runs.len()).filter(|at| self.runs[*at].status() == Some(LhStatus::Starting)) {
             // Each rescue is another start.
             let has_failed = self.runs[at].has_failure();
+            // The runs with a running attempt in or below them.
+            let lineage = |held: &ClaimedAttempt| std::iter::successors(Some(held.run), |run| self.runs[*run].parent);
+            let working: Vec<usize> = self.held.iter().flat_map(lineage).collect();
             let is_full = |index: usize| {
                 let limit = &self.limits[index];
-                // 04/E-7043: a cancelled run keeps its permits until its running attempts have ended.
+                // 04/E-7043: a cancelled run keeps its permits until the running attempts of its tree have ended.
                 let is_stopping = |other: &RunModel<'_>| {
-                    other.is_cancelled && self.held.iter().any(|held| self.runs[held.run].id == other.id)
+                    other.is_cancelled && working.iter().any(|run| self.runs[*run].id == other.id)
                 };
                 let counts = |other: &&RunModel<'_>| other.is_open() || other.wf_run.is_none() || is_stopping(other);
                 let open = self.rivals(at, limit).filter(counts).count();
@@ -163,9 +166,9 @@ impl Model<'_> {
             let is_parent_waiting = |parent: usize| self.runs[parent].is_open() && !self.runs[parent].is_active;
             // 03/E-7511: a run waits for the running attempts of the runs that it has replaced under its key.
             let first_of_key = |run: usize| self.runs[run].first_of_key.unwrap_or(run);
-            let is_replaced = |held: &ClaimedAttempt| held.run < at && first_of_key(held.run) == first_of_key(at);
+            let is_replaced = |run: &usize| *run < at && first_of_key(*run) == first_of_key(at);
             let has_reason = self.limits_of(self.runs[at].workflow).into_iter().any(is_full)
-                || self.held.iter().any(is_replaced)
+                || working.iter().any(is_replaced)
                 || now_ms < self.runs[at].delayed_until_ms
                 || self.runs[at].parent.is_some_and(is_parent_waiting);
             require(has_reason, "different keys are not shared", || format!("{} waits", self.runs[at].name()))?;

@@ -2,6 +2,7 @@
 
 import { AsItWas, Rerun } from "../correction";
 import { Moment, Status, Values } from "../parts";
+import { IfPermitted } from "../permitted";
 import { useView } from "../server";
 import type { Named, Run } from "../shapes";
 import { SourceLineOf, StepPanel } from "../step";
@@ -40,7 +41,7 @@ export function StepDetails({ run, of, thread, position, source }: { run: Run; o
     <>
       <StepPanel run={of} thread={thread} position={position} isPython={run.workflow.isPython || Boolean(source)} source={source ?? null} />
       {isOwn && <AsItWas run={run} thread={thread} position={position} />}
-      {isOwn && !run.parent && <Rerun key={`${run.id} ${thread} ${position}`} run={run} thread={thread} position={position} isMain={Boolean(run.rescue?.refusal) && !run.stands[0]?.rerun} />}
+      {isOwn && !run.parent && <IfPermitted to="operate"><Rerun key={`${run.id} ${thread} ${position}`} run={run} thread={thread} position={position} isMain={Boolean(run.rescue?.refusal) && !run.stands[0]?.rerun} /></IfPermitted>}
     </>
   );
 }

@@ -5,6 +5,7 @@ import { to } from "../address";
 import { type Draft, useDraft } from "../drafts";
 import { Fields, type FieldSpec } from "../fields";
 import { Action, pressMainButton, Section, Until, Values } from "../parts";
+import { IfPermitted } from "../permitted";
 import { submit, write } from "../server";
 import type { Named } from "../shapes";
 
@@ -72,12 +73,14 @@ function ScheduleCard({ schedule }: { schedule: Schedule }) {
         {starts.length > 0 && <Starts starts={starts} />}
         {isEdited && <ScheduleForm schedule={schedule} done={() => setEdited(false)} />}
       </div>
-      <p class="links">
-        <Action act={() => submit("ChangeSchedule", { id, run_id: "" }, {})} ask={`Start a run of ${id} now?`}>Run now</Action>
-        <Action act={() => submit("ChangeSchedule", { id, is_paused: !isPaused }, {})}>{isPaused ? "Resume" : "Pause"}</Action>
-        <button type="button" aria-expanded={isEdited} onClick={() => setEdited(!isEdited)}>Change</button>
-        <Action act={() => write("DeleteScheduledWfRun", { id: { id } })} ask={`Delete schedule ${id}? ${schedule.declaration}`.trim()}>Delete</Action>
-      </p>
+      <IfPermitted to="operate">
+        <p class="links">
+          <Action act={() => submit("ChangeSchedule", { id, run_id: "" }, {})} ask={`Start a run of ${id} now?`}>Run now</Action>
+          <Action act={() => submit("ChangeSchedule", { id, is_paused: !isPaused }, {})}>{isPaused ? "Resume" : "Pause"}</Action>
+          <button type="button" aria-expanded={isEdited} onClick={() => setEdited(!isEdited)}>Change</button>
+          <Action act={() => write("DeleteScheduledWfRun", { id: { id } })} ask={`Delete schedule ${id}? ${schedule.declaration}`.trim()}>Delete</Action>
+        </p>
+      </IfPermitted>
     </li>
   );
 }

@@ -6,6 +6,7 @@ import { useDraft } from "../drafts";
 import { Fields, type FieldSpec, Unstored } from "../fields";
 import { useProfile } from "../inbox/user";
 import { Action, Waiting } from "../parts";
+import { useIsPermitted } from "../permitted";
 import { enteredOptions, optionFields, type Schedule, WHEN_HELP } from "./schedules";
 import { submit, useView } from "../server";
 import type { Workflow } from "../shapes";
@@ -29,6 +30,7 @@ export function Start({ workflow, isLatest, like, schedules }: { workflow: Workf
   const options = useDraft(`start-options ${workflow.name}`);
   const mayOpenRuns = !useProfile().data?.closedPages.includes("run");
   const [started, setStarted] = useState("");
+  if (!useIsPermitted("start")) return <p class="soft">You may not start runs.</p>;
   if (workflow.parent) return <p class="soft">Runs of <bdi>{workflow.parent}</bdi> start runs of this workflow.</p>;
   if (!data) return <Waiting error={error} />;
   const { fields, uncopied } = data;
@@ -61,7 +63,7 @@ export function Start({ workflow, isLatest, like, schedules }: { workflow: Workf
   return (
     <form class="start" onSubmit={(event) => event.preventDefault()}>
       <h2>Start a run</h2>
-      {uncopied.length > 0 && <p class="gaps" role="note">These inputs are masked or no longer known, so they were not copied: <bdi>{uncopied.join(", ")}</bdi>.</p>}
+      {uncopied.length > 0 && <p class="gaps" role="note">These inputs are masked or no longer known, so they were not copied: <bdi>{fields.filter(({ name }) => uncopied.includes(name)).map(({ title }) => title).join(", ")}</bdi>.</p>}
       <Fields fields={fields.filter(({ isRequired }) => isRequired)} draft={inputs} form={form} />
       <details open={hasMore}>
         <summary>More: {others.length > 0 && `${count(others.length, "value")}, `}a schedule, an id of your own</summary>

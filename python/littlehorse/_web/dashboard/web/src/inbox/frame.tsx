@@ -3,6 +3,7 @@
 import { useLayoutEffect } from "preact/hooks";
 import { to, useAddress } from "../address";
 import { Me } from "../pages/login";
+import { PersonalPage } from "../people/personal";
 import { Preferences, Tenant } from "../preferences";
 import { InboxPage } from "./page";
 
@@ -10,12 +11,12 @@ export function ClerkFrame({ name }: { name: string | undefined }) {
   const { page, fields } = useAddress();
   useLayoutEffect(() => {
     document.title = "Inbox";
-    if (page !== "inbox") location.replace(to("inbox"));
+    if (page !== "inbox" && page !== "personal") location.replace(to("inbox"));
   }, [page]);
   return (
     <div class="clerk">
       <header><a class="brand" href={to("inbox")}>Inbox</a><Me shown={name} /></header>
-      <main>{page === "inbox" && <InboxPage fields={fields} />}</main>
+      <main>{page === "inbox" && <InboxPage fields={fields} />}{page === "personal" && <PersonalPage fields={fields} />}</main>
       <footer><Tenant label="Organisation" /><Preferences /></footer>
     </div>
   );

@@ -111,7 +111,7 @@ function Badges({ task, list }: { task: Task; list: ListName }) {
       {isOpen && task.isSigned && <span class="status">to sign</span>}
       {task.repeatedAs && <span class="status bad">not accepted</span>}
       {task.isUnchecked && <span class="status wait">not checked yet</span>}
-      {list === "open" && task.user && <span class="status busy">yours</span>}
+      {task.deputy ? <bdi class="status busy">for {task.user}</bdi> : list === "open" && task.user && <span class="status busy">yours</span>}
       {task.sender && <bdi class="status">{list === "handed" ? `with ${task.user}` : `from ${task.sender}`}</bdi>}
       {task.group && <bdi class={isFree ? "status" : "group"}>{task.group}{!isFree && ","}</bdi>}
     </>

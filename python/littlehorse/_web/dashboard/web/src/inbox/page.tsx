@@ -1,7 +1,7 @@
 // The page "Inbox": user tasks, for people without knowledge of workflows.
 
 import { useEffect, useRef, useState } from "preact/hooks";
-import { change, read } from "../address";
+import { change, read, to } from "../address";
 import { Blank, Trouble, Waiting } from "../parts";
 import { type ApiError, find, isCached, isConnectionError, useConnection, useLogin } from "../server";
 import { useListView } from "../steady";
@@ -95,6 +95,7 @@ function Desk({ fields, profile, user, groups, editUser }: { fields: URLSearchPa
             {profile.hasOmittedGroups && <p class="notes">Your login does not name all your groups, so tasks may be missing. Tell your administrator.</p>}
             <ListProblem error={error} hasData={data !== undefined} />
             {data && <TaskList tasks={tasks} list={list} fields={fields} total={data.matches - answered.length} next={data.next} isCertain={isCertain} />}
+            <p class="soft"><a href={to("personal", { name: user === profile.user ? undefined : user })}>Messages and absence</a></p>
           </>
         )}
       </div>

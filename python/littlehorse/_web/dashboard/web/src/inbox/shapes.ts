@@ -1,11 +1,12 @@
 // Types of the views of the inbox. Times are milliseconds since 1970.
 
 import type { FieldSpec } from "../fields";
+import type { ActionKind } from "../permitted";
 import type { Named } from "../shapes";
 
 /** `user` is empty if the server does not authenticate callers. A clerk has no rights other than for user tasks. */
 export interface Profile {
-  user: string; name: string; isClerk: boolean; mayReadAll: boolean; mayActForOthers: boolean; mayReadRuns: boolean; closedPages: string[];
+  user: string; name: string; isClerk: boolean; mayReadAll: boolean; mayActForOthers: boolean; mayReadRuns: boolean; closedPages: string[]; closedActions: ActionKind[];
   tokenGroups: string[]; hasOmittedGroups: boolean;
 }
 
@@ -17,6 +18,8 @@ export interface Task extends TaskId {
   resultTexts: string[];
   /** Who has handed it to `user`, whose refused answer it has, and the task that has opened because its own answer was refused. All are usually empty. */
   sender: string; refusedAuthor: string; repeatedAs: string;
+  /** Who stands in for `user`, who is absent; usually empty. */
+  deputy: string;
   /** It is answered, and the workflow may still refuse the answer. */
   isUnchecked: boolean;
   /** Its answer is a signature. */
@@ -38,6 +41,8 @@ export interface TaskDetails extends Task {
   startedBy: string; isReturned: boolean;
   /** Why the previous answer was refused. */
   reason: string;
+  /** The parts of the reason that concern one field, by its path. */
+  problems: Record<string, string>;
   signedAt: number | null; hasRecordedValues: boolean; signatures: Signature[];
   changedValues: ValueChange[]; forcedChanges: (ValueChange & { by: string; how: string; circumstance: string; isEarly: boolean; isUncovered: boolean; isDeployment: boolean; time: number })[];
   /** Why the user may not answer, and who has answered on behalf of `user`. Both are usually empty. */

@@ -7,6 +7,7 @@ import { answerText, Fields, type FieldSpec, Problem, savedText, Unstored } from
 import { isContainer } from "../forms/containers";
 import { describeUpload, FileOwner } from "../forms/file";
 import { Action, Moment, Until, Waiting } from "../parts";
+import { IfPermitted, useIsPermitted } from "../permitted";
 import { ApiError, find, isConnectionError, runId, submit, useView, write } from "../server";
 import { type Answer, complete, draftKey, fetchAnswered, isRefused, originOf, waitForCheck } from "./answers";
 import { HandedOver, HandOverForm } from "./hand-over";
@@ -46,6 +47,7 @@ export function TaskPanel({ id, user, profile, answer, openNext }: Props) {
   const { data, error } = useView<TaskDetails>("piece-of-work", { ...id }, REFRESH_SECONDS);
   const draft = useDraftAt(draftKey(id), [], data && seenForm(data));
   const heading = useRef<HTMLHeadingElement>(null);
+  const mayAnswer = useIsPermitted("answer");
   // A run that is deleted and started again has tasks with the same ids. Input for the old task must not answer the new one.
   const lost = LOST[error?.reason ?? ""] ?? (data && data.since !== draft.basis?.since ? LOST.NOT_FOUND : undefined);
   useLayoutEffect(() => heading.current?.focus(), [Boolean(data), lost]);
@@ -53,7 +55,7 @@ export function TaskPanel({ id, user, profile, answer, openNext }: Props) {
   if (lost) return <article>{back}<h1 ref={heading} tabIndex={-1}>{lost[0]}</h1><p>{lost[1]}</p><UnsentInput fields={draft.basis?.fields ?? []} draft={draft} /></article>;
   if (!data) return <article>{back}<Unloaded error={error} /></article>;
   const isQueued = answer !== undefined && !isRefused(answer);
-  const isAvailable = !data.refusal && (data.status === "UNASSIGNED" || (data.status === "ASSIGNED" && data.user === user));
+  const isAvailable = mayAnswer && !data.refusal && (data.status === "UNASSIGNED" || (data.status === "ASSIGNED" && [data.user, data.deputy].includes(user)));
   return (
     <article>
       {back}
@@ -100,6 +102,13 @@ function Returned({ task, user }: { task: TaskDetails; user: string }) {
   return <p class="trouble returned" role="alert"><strong>{heading}</strong>{"\n"}<bdi>{task.reason}</bdi></p>;
 }
 
+/** Marks the fields that the workflow has refused in the previous answer, until the user changes them. */
+function withRefusal(draft: Draft, { problems }: TaskDetails): Draft {
+  const changed = Object.keys(draft.texts).map((path) => path.replace(/\/?$/, "/"));
+  const remaining = Object.entries(problems).filter(([path]) => !changed.some((one) => `${path}/`.startsWith(one) || one.startsWith(`${path}/`)));
+  return { ...draft, problems: { ...Object.fromEntries(remaining), ...draft.problems } };
+}
+
 /** Says who has a task, or how it has ended, unless it is the user's own. */
 function State({ task, user, profile }: { task: TaskDetails; user: string; profile: Profile }) {
   if (task.status === "DONE") {
@@ -110,14 +119,15 @@ function State({ task, user, profile }: { task: TaskDetails; user: string; profi
   }
   if (task.refusal) return <p role="status"><strong>A colleague must do this task.</strong> <bdi>{task.refusal}</bdi></p>;
   if (task.status === "CANCELLED") return <p class="notes">This task was cancelled. It needs no answer.</p>;
+  if (task.deputy === user && task.sender !== user) return <p>You stand in for <bdi>{task.user}</bdi>, who is absent.</p>;
   if (task.sender === user) return <HandedOver task={task} takeBack={() => changeTask(task, user, "CLAIM")} />;
   if (task.sender && task.user === user) return <p><bdi>{task.sender}</bdi> has handed this task to you.</p>;
   if (task.status !== "ASSIGNED" || task.user === user) return null;
   const takeOver = () => write("AssignUserTaskRun", { userTaskRunId: messageOf(task), userId: user, overrideClaim: true, ...(task.group && { userGroup: task.group }) });
   return (
     <p class="actions" role="status">
-      <strong>{task.isReturned ? <>It has returned to <bdi>{task.user}</bdi>.</> : <><bdi>{task.user}</bdi> is working on it.</>}</strong>
-      {(task.isReturned || profile.mayActForOthers) && <Action act={task.isReturned ? () => changeTask(task, user, "CLAIM") : takeOver} ask={`Take it from ${task.user}?`}>Take it over</Action>}
+      <strong>{task.isReturned ? <>It has returned to <bdi>{task.user}</bdi>.</> : task.deputy ? <><bdi>{task.deputy}</bdi> stands in for <bdi>{task.user}</bdi>.</> : <><bdi>{task.user}</bdi> is working on it.</>}</strong>
+      {(task.isReturned || profile.mayActForOthers) && <IfPermitted to="answer"><Action act={task.isReturned ? () => changeTask(task, user, "CLAIM") : takeOver} ask={`Take it from ${task.user}?`}>Take it over</Action></IfPermitted>}
     </p>
   );
 }
@@ -171,6 +181,7 @@ function TaskForm({ task, user, draft, openNext }: { task: TaskDetails; draft: D
   }, [draft.texts]);
   const [isSaving, setSaving] = useState(false);
   const seen = draft.basis!;
+  const isDeputy = task.deputy === user;
   const decision = decisionOf(task, seen);
   const send = async (texts: Texts) => {
     requireAll(seen, texts);
@@ -206,16 +217,16 @@ function TaskForm({ task, user, draft, openNext }: { task: TaskDetails; draft: D
   };
   const form = (
     <form onSubmit={(event) => event.preventDefault()} onKeyDown={submitOnEnter}>
-      <Fields fields={seen.fields.filter((field) => field !== decision)} draft={draft} />
+      <Fields fields={seen.fields.filter((field) => field !== decision)} draft={withRefusal(draft, task)} />
       <Unstored draft={draft} />
-      {task.isSigned && <p class="soft">You sign as <strong><bdi>{user}</bdi></strong>. Your name, the time, your answer and the values above are recorded.</p>}
+      {task.isSigned && <p class="soft">You sign as <strong><bdi>{user}</bdi></strong>{isDeputy && <> on behalf of <bdi>{task.user}</bdi></>}. Your name, the time, your answer and the values above are recorded.</p>}
       {decision && <Decision field={decision} draft={draft} decide={(text) => finish({ [decision.name]: text })} />}
       <p class="actions">
         {!decision && <Action isMain act={() => finish()}>{task.isSigned ? "Sign" : "Done"}</Action>}
         {task.fields.length > (decision ? 1 : 0) && <Action act={save} done={() => say("Saved.")}>Save for later</Action>}
         {!task.user && <Action act={() => changeTask(id, user, "CLAIM")}>Take it</Action>}
-        {task.user && task.group && <Action act={() => changeTask(id, user, "RELEASE")} ask={`Give it back to ${task.group}?`}>Give it back</Action>}
-        {task.group && <button type="button" aria-expanded={isHandingOver} onClick={() => showHandOver(!isHandingOver)}>Hand over</button>}
+        {task.user && task.group && !isDeputy && <Action act={() => changeTask(id, user, "RELEASE")} ask={`Give it back to ${task.group}?`}>Give it back</Action>}
+        {task.group && !isDeputy && <button type="button" aria-expanded={isHandingOver} onClick={() => showHandOver(!isHandingOver)}>Hand over</button>}
         <span role="status" class="soft">{word}</span>
       </p>
       {!task.user && <p class="soft">Anyone in the group <bdi>{task.group}</bdi> can do this task. If you need a while, take it so that no colleague starts it too.</p>}
@@ -290,7 +301,7 @@ function Comments({ task, user }: { task: TaskDetails; user: string }) {
     <section>
       <h2>Comments</h2>
       <CommentList of={task.comments} />
-      {task.isSigned ? <details><summary>Write to your colleagues</summary>{form}</details> : form}
+      <IfPermitted to="answer">{task.isSigned ? <details><summary>Write to your colleagues</summary>{form}</details> : form}</IfPermitted>
     </section>
   );
 }

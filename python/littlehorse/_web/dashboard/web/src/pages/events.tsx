@@ -5,6 +5,7 @@ import { useDraft } from "../drafts";
 import { Fields } from "../fields";
 import { EventContent } from "../forms/event";
 import { Action, Ago, Blank, RunName, Section, Short, Took, Trouble } from "../parts";
+import { IfPermitted } from "../permitted";
 import { submit, useView, write } from "../server";
 import { useListView } from "../steady";
 import type { Named, Value } from "../shapes";
@@ -94,8 +95,8 @@ function UnclaimedEvents({ rows }: { rows: UnclaimedEvent[] }) {
             <td class="spare"><Short of={row.content} /></td>
             <td class="end"><Ago at={row.came} /></td>
             <td class="end">{!row.run && (
-              <Action ask={`Delete all events ${row.event} with key ${row.key}?`}
-                act={() => write("DeleteCorrelatedEvent", { id: { key: row.key, externalEventDefId: { name: row.event } } })}>Delete</Action>
+              <IfPermitted to="send"><Action ask={`Delete all events ${row.event} with key ${row.key}?`}
+                act={() => write("DeleteCorrelatedEvent", { id: { key: row.key, externalEventDefId: { name: row.event } } })}>Delete</Action></IfPermitted>
             )}</td>
           </tr>
         ))}
@@ -130,7 +131,7 @@ function Send({ events, waiting }: { events: Event[]; waiting: WaitingRun[] }) {
         </label>
         <Fields draft={draft} fields={[{ name: "key", title: "Key", help: "", type: "ID", isRequired: true }]} />
         <EventContent name={event.name} run={run} title="Content" draft={draft} />
-        <Action isMain act={send} done={() => draft.discard()}>Send it</Action>
+        <IfPermitted to="send"><Action isMain act={send} done={() => draft.discard()}>Send it</Action></IfPermitted>
       </div>
     </Section>
   );

@@ -1,6 +1,7 @@
 // The handlers of events that have failed while their runs went on.
 
 import { Action, Ago, RunName } from "../parts";
+import { IfPermitted } from "../permitted";
 import { runId, write } from "../server";
 import type { FailedHandlers } from "../shapes";
 import { count } from "../text";
@@ -27,11 +28,13 @@ export function FailedHandlersCard({ of }: { of: FailedHandlers }) {
           Last <Ago at={of.last} />. The handler has failed. {of.state}
         </p>
         <ul class="waits">{of.runs.slice(0, RUNS_SHOWN).map((id) => <li key={id}><RunName id={id} about={[]} /></li>)}</ul>
-        <div class="actions">
-          {of.isOutdated && <Action isMain act={rescue({ migrate: true })} ask={`Move ${runs} to the latest version, and retry the failed calls?`}>Retry with the latest version</Action>}
-          {of.isHeld && <Action isMain={!of.isOutdated} act={rescue({})} ask={`Retry the failed calls in ${runs}?`}>Retry</Action>}
-          <Action act={rescue({ dismiss: true })} ask={`Give up all failed handlers in ${runs}?`}>Dismiss</Action>
-        </div>
+        <IfPermitted to="repair">
+          <div class="actions">
+            {of.isOutdated && <Action isMain act={rescue({ migrate: true })} ask={`Move ${runs} to the latest version, and retry the failed calls?`}>Retry with the latest version</Action>}
+            {of.isHeld && <Action isMain={!of.isOutdated} act={rescue({})} ask={`Retry the failed calls in ${runs}?`}>Retry</Action>}
+            <Action act={rescue({ dismiss: true })} ask={`Give up all failed handlers in ${runs}?`}>Dismiss</Action>
+          </div>
+        </IfPermitted>
       </div>
     </li>
   );

@@ -3,6 +3,7 @@
 import { to } from "../address";
 import { deploymentBefore, type History } from "../chart";
 import { Action, Ago } from "../parts";
+import { IfPermitted, useIsPermitted } from "../permitted";
 import { write } from "../server";
 import type { Failures, Incident, Now, VersionShare } from "../shapes";
 import { clock, count, dayOf, duration, minuteOf, zone } from "../text";
@@ -57,7 +58,7 @@ function Cause({ of: cause, isLarge, history, isPartial }: Context & { of: Incid
   const number = cause.count.toLocaleString("en") + (isPartial ? "+" : "");
   const total = <a class="number plain" href={to("runs", filterOf(cause))} aria-label={`${number} ${cause.count === 1 ? "run" : "runs"}`}>{number}</a>;
   const name = <a href={to("run", { id: cause.sample })} data-row><bdi>{cause.bug?.place ?? (cause.step || "A step")}</bdi> in <bdi>{cause.workflow}</bdi></a>;
-  const error = cause.text || cause.failure;
+  const error = (cause.isOfCleanup ? "A cancelled run has not undone its work. " : "") + (cause.text || cause.failure);
   const began = isPartial ? <>seen <Ago at={cause.last} /></> : <Began of={cause} history={history} isBrief={!isLarge} />;
   const last = cause.count > 1 && !isPartial && <>last <Ago at={cause.last} /></>;
   if (!isLarge) {
@@ -111,12 +112,16 @@ export function acknowledge({ workflow, status, step, failure, cause }: Failures
 }
 
 function Buttons({ cause }: { cause: Incident }) {
+  if (!useIsPermitted("repair")) return null;
   if (cause.wrapsError) return <a class="button" href={to("repair", { ...filterOf(cause), does: "rescue" })}>Repair them</a>;
   if (cause.status !== "ERROR") return null;
   return (
     <>
       {cause.count > 1 && <a class="button" href={to("repair", filterOf(cause))}>Repair them</a>}
-      <Action act={() => acknowledge(cause, Boolean(cause.acknowledged))}>{cause.acknowledged ? "Undo" : "Acknowledge"}</Action>
+      <IfPermitted to="operate">
+        {cause.hasFailedSince && <Action act={() => acknowledge(cause, false)}>Acknowledge the later ones</Action>}
+        <Action act={() => acknowledge(cause, Boolean(cause.acknowledged))}>{cause.acknowledged ? "Undo" : "Acknowledge"}</Action>
+      </IfPermitted>
     </>
   );
 }

@@ -1,21 +1,25 @@
 // The page "Notifications": the receivers of new problems.
 
 import { useState } from "preact/hooks";
-import { useDraft } from "../drafts";
+import { to } from "../address";
+import { useDraft, type Draft } from "../drafts";
 import { Fields, type FieldSpec } from "../fields";
 import { Action, Ago, Blank, Section, Trouble } from "../parts";
+import { IfPermitted } from "../permitted";
 import { useView, write } from "../server";
 import { count, zoneName } from "../text";
 
 interface Channel {
-  name: string; target: string; format: string; smtp: string; sender: string; topics: string[]; quiet: string; zone: string;
+  name: string; target: string; format: string; smtp: string; tokenUrl: string; sender: string; topics: string[]; quiet: string; zone: string;
   sent: number; lastSent: number | null; failures: number; error: string;
 }
 
 const TOPICS: [topic: string, title: string][] = [
-  ["failures", "a new cause of failures"], ["queues", "tasks that no worker takes"], ["waits", "an unusually long wait"], ["schedules", "a schedule that has not started a run"],
-  ["servers", "a full disk or a silent server"],
+  ["failures", "a new cause of failures"], ["queues", "tasks that no worker takes"], ["waits", "an unusually long wait"], ["forms", "a form that nobody can answer"],
+  ["schedules", "a schedule that has not started a run"], ["servers", "a full disk or a silent server"], ["people", "also tell people about their forms"],
 ];
+// The topics of a channel that selects none.
+const PROBLEMS = TOPICS.map(([topic]) => topic).filter((topic) => topic !== "people");
 
 export function NotificationsPage() {
   const { data, error } = useView<{ channels: Channel[] }>("notifications", {}, 10);
@@ -24,12 +28,14 @@ export function NotificationsPage() {
   return (
     <>
       <h1>Notifications</h1>
-      <p class="soft">Get a message when something breaks: one for each problem, with a link to the page that shows it.</p>
+      <p class="soft">Get a message when something breaks: one for each problem, with a link to the page that shows it. <a href={to("people")}>People and their addresses</a></p>
       <Trouble error={error} />
       {data.channels.length > 0 && <ul class="cards">{data.channels.map((channel) => <ChannelCard key={channel.name} channel={channel} edit={() => edit(channel)} />)}</ul>}
-      <Section title={edited ? <>Change <bdi>{edited.name}</bdi></> : data.channels.length ? "Add another recipient" : "Add a recipient"}>
-        <ChannelForm key={edited?.name ?? ""} before={edited} done={() => edit(null)} />
-      </Section>
+      <IfPermitted to="administer">
+        <Section title={edited ? <>Change <bdi>{edited.name}</bdi></> : data.channels.length ? "Add another recipient" : "Add a recipient"}>
+          <ChannelForm key={edited?.name ?? ""} before={edited} done={() => edit(null)} />
+        </Section>
+      </IfPermitted>
     </>
   );
 }
@@ -53,18 +59,26 @@ function ChannelCard({ channel, edit }: { channel: Channel; edit: () => void }) 
         {channel.error && <p class="error"><bdi>{channel.error}</bdi></p>}
         {isTried && <p class="saved" role="status">The trial message was accepted.</p>}
       </div>
-      <p class="links">
-        <Action act={sendTrial} done={() => setTried(true)}>Send a trial message</Action>
-        <button type="button" onClick={edit}>Change</button>
-        <Action act={() => write("DeleteNotificationChannel", { name: channel.name })} ask={`Delete ${channel.name}?`}>Delete</Action>
-      </p>
+      <IfPermitted to="administer">
+        <p class="links">
+          <Action act={sendTrial} done={() => setTried(true)}>Send a trial message</Action>
+          <button type="button" onClick={edit}>Change</button>
+          <Action act={() => write("DeleteNotificationChannel", { name: channel.name })} ask={`Delete ${channel.name}?`}>Delete</Action>
+        </p>
+      </IfPermitted>
     </li>
   );
 }
 
+/** They begin unfolded if the draft has a text for them, because it will be sent. Deleting that text does not fold them. */
+function OAuthFields({ fields, draft }: { fields: FieldSpec[]; draft: Draft }) {
+  const [beginsOpen] = useState(fields.some(({ name }) => draft.texts[name]));
+  return <details open={beginsOpen}><summary>Sign in with OAuth instead</summary><Fields fields={fields} draft={draft} /></details>;
+}
+
 function ChannelForm({ before, done }: { before: Channel | null; done: () => void }) {
-  // The password of the SMTP server is never stored in the browser.
-  const draft = useDraft(`notify ${before?.name ?? ""}`, ["password"]);
+  // The password of the SMTP server and the secret of its client are never stored in the browser.
+  const draft = useDraft(`notify ${before?.name ?? ""}`, ["password", "secret"]);
   const [secret, show] = useState("");
   const text = (name: string, otherwise = "") => (draft.texts[name] === undefined ? otherwise : draft.texts[name] ?? "").trim();
   const value = (saved: string | undefined) => (saved ? { type: "STR", text: saved } : null);
@@ -81,9 +95,15 @@ function ChannelForm({ before, done }: { before: Channel | null; done: () => voi
     { name: "password", title: "Password", type: "SECRET", isRequired: false, help: before?.smtp ? "Leave both empty to keep them." : "" },
     { name: "sender", title: "Sender", type: "ID", isRequired: false, help: "Defaults to the user.", value: value(before?.sender) },
   ];
+  const oauth: FieldSpec[] = [
+    { name: "tokenUrl", title: "Token URL", type: "ID", isRequired: false, help: before?.tokenUrl ? `Leave everything empty to keep ${before.tokenUrl}.` : "The OAuth 2.0 token endpoint of your application. Enter the mailbox as the user." },
+    { name: "client", title: "Client id", type: "ID", isRequired: false, help: "" },
+    { name: "secret", title: "Client secret", type: "SECRET", isRequired: false, help: "" },
+    { name: "scope", title: "Scope", type: "ID", isRequired: false, help: "Microsoft 365 needs none." },
+  ];
   const hours: FieldSpec[] = [{ name: "quiet", title: "Quiet hours", type: "ID", isRequired: false, help: `For example 22:00-07:00 (${zoneName()}). Messages are held until the quiet hours end.`, value: value(before?.quiet) }];
   const topics = draft.texts.topics === undefined ? before?.topics ?? [] : (draft.texts.topics ?? "").split(",").filter(Boolean);
-  const chosen = topics.length ? topics : TOPICS.map(([topic]) => topic);
+  const chosen = topics.length ? topics : PROBLEMS;
   const choose = (topic: string, isOn: boolean) =>
     draft.enter("topics", TOPICS.map(([name]) => name).filter((name) => (name === topic ? isOn : chosen.includes(name))).join(","));
   const save = async () => {
@@ -93,8 +113,9 @@ function ChannelForm({ before, done }: { before: Channel | null; done: () => voi
     const smtp = isMail && hasNewServer ? `${server.endsWith(":465") || scheme === "smtps" ? "smtps" : "smtp"}://${login}${server}` : "";
     const reply = await write<{ secret?: string }>("PutNotificationChannel", {
       name: before?.name ?? text("name"), target, smtp, sender: isMail ? text("sender", before?.sender) : "",
-      topics: chosen.length === TOPICS.length ? [] : chosen, quietHours: text("quiet", before?.quiet), timeZone: zoneName(),
+      topics: chosen.join() === PROBLEMS.join() ? [] : chosen, quietHours: text("quiet", before?.quiet), timeZone: zoneName(),
       dashboard: location.href.split("#")[0],
+      ...(isMail && text("tokenUrl") && { oauth: { tokenUrl: text("tokenUrl"), clientId: text("client"), clientSecret: text("secret"), scope: text("scope") } }),
     });
     draft.discard();
     show(reply.secret ?? "");
@@ -104,6 +125,7 @@ function ChannelForm({ before, done }: { before: Channel | null; done: () => voi
     <form class="start form" onSubmit={(event) => event.preventDefault()}>
       <Fields fields={where} draft={draft} />
       {isMail && <Fields fields={mail} draft={draft} />}
+      {isMail && <OAuthFields fields={oauth} draft={draft} />}
       <fieldset class="field">
         <legend>Notify about</legend>
         <div class="choices">{TOPICS.map(([topic, title]) => (

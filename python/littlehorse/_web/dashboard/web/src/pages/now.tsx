@@ -5,6 +5,7 @@ import { HistoryChart, useHistory } from "../chart";
 import { useFoldedLines } from "../folding";
 import { Icon } from "../icons";
 import { Ago, Blank, RunName, Section, Took, Trouble } from "../parts";
+import { IfPermitted } from "../permitted";
 import { RunRows, sentence } from "../rows";
 import { useListView } from "../steady";
 import { FirstSteps } from "./first";
@@ -79,7 +80,7 @@ export function NowPage() {
         </Section>
       )}
       {known.length > 0 && (
-        <Section title="Known failures" aside={<span class="soft">acknowledged, so they are not counted above, and their retention applies</span>}>
+        <Section title="Known failures" aside={<span class="soft">acknowledged, so they are not counted above, and the retention applies to the runs that had failed by then</span>}>
           <Causes history={history} of={known} isPartial={isPartial} />
         </Section>
       )}
@@ -129,7 +130,9 @@ function summary(data: Now): { headline: string; others: string[]; isWell?: bool
     return { headline: incidentSentence(main, data), others: rest(causes, failing, queues, handlers, servers) };
   }
   if (queue) {
-    const headline = `${count(queue.waiting, "task is", "tasks are")} waiting for ${queue.title}, which has no worker`;
+    const headline = queue.declineReason
+      ? `No worker fits some tasks of ${queue.title}`
+      : `${count(queue.waiting, "task is", "tasks are")} waiting for ${queue.title}, which has no worker`;
     return { headline, others: rest(failures, failing, data.queues.length > 1 && queues, handlers, servers) };
   }
   const [handler] = data.handlers;
@@ -141,9 +144,19 @@ function summary(data: Now): { headline: string; others: string[]; isWell?: bool
   const [paused, ...otherPaused] = data.paused;
   if (paused) return { headline: otherPaused.length ? `${data.paused.length} tasks are paused` : `${paused.title} is paused`, others: rest(failures) };
   if (failures) return { headline: data.leftOut ? "Examining failed runs" : "No new failure in the last hour", others: [failures] };
+  const continued = data.known.find(({ hasFailedSince }) => hasFailedSince);
+  if (continued) {
+    const headline = `Runs of ${continued.workflow} have failed since the acknowledgement`;
+    return { headline, others: [`the last one at ${clock(continued.last)}`, "they wait for a rescue"] };
+  }
   if (data.failedEarlier) return { headline: `No failure in the last ${data.days} days`, others: [] };
   if (data.failing.length) return { headline: "No new problem", others: ["an acknowledged outage continues"] };
   if (data.needsPerson) return { headline: data.halted.length ? "Stopped runs wait to be resumed" : "A repair waits for you", others: [] };
+  const [retried, ...otherRetried] = data.retrying;
+  if (retried) {
+    const headline = otherRetried.length ? `${data.retrying.length} tasks are being retried` : `${retried} is being retried`;
+    return { headline, others: rest(otherRetried.length > 0 && data.retrying.join(", "), "attempts have failed, and the server repeats them") };
+  }
   return data.gaps ? { headline: "No problem found so far", others: [] } : { headline: "Everything is fine", others: [], isWell: true };
 }
 
@@ -166,7 +179,8 @@ function AbandonedQueue({ queue }: { queue: Queue }) {
         <h3><a href={to("tasks", { name: queue.name })} data-row><bdi>{queue.title}</bdi></a></h3>
         <p>
           {count(queue.waiting, "task is waiting", "tasks are waiting")}
-          {queue.oldest !== null && <>, the oldest for <Took from={queue.oldest} to={null} /></>}. No worker is polling this queue.
+          {queue.oldest !== null && <>, the oldest for <Took from={queue.oldest} to={null} /></>}.{" "}
+          {queue.declineReason ? <>A worker has declined it: <bdi>{queue.declineReason}</bdi></> : "No worker takes them."}
         </p>
       </div>
     </li>
@@ -181,7 +195,7 @@ function PausedQueue({ queue }: { queue: Queue }) {
         <h3><a href={to("tasks", { name: queue.name })} data-row><bdi>{queue.title}</bdi></a></h3>
         <p>{count(queue.waiting, "task is waiting", "tasks are waiting")}{queue.oldest !== null && <>, the oldest for <Took from={queue.oldest} to={null} /></>}.</p>
       </div>
-      <p class="links"><PauseButton task={queue.name} isPaused /></p>
+      <p class="links"><IfPermitted to="queue"><PauseButton task={queue.name} isPaused /></IfPermitted></p>
     </li>
   );
 }

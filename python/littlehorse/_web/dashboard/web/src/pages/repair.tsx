@@ -7,6 +7,7 @@ import { isPoint } from "../diagram/shapes";
 import { useDraft } from "../drafts";
 import { flatLines } from "../folding";
 import { Action, Ago, Blank, Choice, LongList, RunName, Section, Trouble, Waiting } from "../parts";
+import { IfPermitted } from "../permitted";
 import { RunRows, sentence } from "../rows";
 import { useView, write } from "../server";
 import { useListView } from "../steady";
@@ -147,12 +148,12 @@ function All() {
 }
 
 /** `runs` has the ids of all runs if the server cannot select them by these filters. It then changes them without a trial. */
-interface RepairPlan { count: number; isMore: boolean; rows: Row[]; runs: string[] | null; wereRerun: number; refusal: string; canForce: boolean; isOutdated: boolean }
+interface RepairPlan { count: number; isMore: boolean; rows: Row[]; runs: string[] | null; wereRerun: number; refusal: string; canForce: boolean; isOutdated: boolean; hasNothingToSkip: boolean }
 
 /** Previews a repair and the runs that it would change. */
 function Plan({ filter, suggested }: { filter: Record<string, string>; suggested: string }) {
   const matches = useView<RepairPlan>("repair-plan", filter, 10);
-  const choices = CHOICES[filter.status ?? ""] ?? CHOICES.ERROR!;
+  const choices = (CHOICES[filter.status ?? ""] ?? CHOICES.ERROR!).filter((name) => name !== "skip" || !matches.data?.hasNothingToSkip);
   const [chosen, choose] = useState(suggested);
   const [migrates, setMigrates] = useState(false);
   const [force, setForce] = useState(false);
@@ -208,7 +209,7 @@ function Plan({ filter, suggested }: { filter: Record<string, string>; suggested
             )}
             {(does === "rerun" || (does === "rescue" && data.isOutdated)) && <Choice isOn={migrates} set={setMigrates}>with the latest version</Choice>}
             {does === "rescue" && <Choice isOn={force} set={setForce}>even if they have reacted to their failure</Choice>}
-            {does !== "rerun" && (force || filter.status !== "EXCEPTION") && <Action isMain act={() => begin()} {...question}>{button}</Action>}
+            {does !== "rerun" && (force || filter.status !== "EXCEPTION") && <IfPermitted to="repair"><Action isMain act={() => begin()} {...question}>{button}</Action></IfPermitted>}
           </div>
           {does === "rerun" && <RerunPlan filter={filter} button={button} begin={begin} hasTask={hasTask} isForced={repeats} force={setRepeats} />}
         </section>
@@ -247,7 +248,7 @@ function RerunPlan({ filter, button, begin, hasTask, isForced, force }: {
       </select></label>
       <ValueChanges declared={declared} values={[]} draft={draft} />
       {hasValues && <Choice isOn={isForced} set={force}>Force it, even if it overrides signatures or repeats completed work</Choice>}
-      <Action isMain act={act}>{button}</Action>
+      <IfPermitted to="repair"><Action isMain act={act}>{button}</Action></IfPermitted>
     </form>
   );
 }
@@ -315,20 +316,20 @@ function Controls({ repair, all, over, canMigrate }: { repair: Repair; all: numb
       {words[repair.state] && <p role="status">{words[repair.state]}</p>}
       {repair.state !== "done" && (
         <div class="actions">
-          {isUntried && <Action isMain act={order("tries")}>Try it with one</Action>}
+          {isUntried && <IfPermitted to="repair"><Action isMain act={order("tries")}>Try it with one</Action></IfPermitted>}
           {!isUntried && (repair.state === "tried" || repair.state === "paused") && (
             <>
               <label>Speed <select value={String(rate)} onChange={(event) => choose(Number(event.currentTarget.value))}>
                 {[...new Set([...RATES, repair.rate])].sort((one, other) => one - other).map((each) => <option key={each} value={each}>{each} per second</option>)}
               </select></label>
-              <Action isMain act={order("works")}>{others}</Action>
+              <IfPermitted to="repair"><Action isMain act={order("works")}>{others}</Action></IfPermitted>
             </>
           )}
-          {canMigrate && <Action isMain act={() => write("ChangeRepair", { id: repair.id, state: "tries", migrates: true })}>Try one with the latest version</Action>}
-          {repair.state === "stopped" && <Action isMain={!canMigrate} act={order("tries")}>Try one again</Action>}
-          {repair.state === "stopped" && <Action act={order("works")}>Continue anyway</Action>}
-          {repair.state === "works" && <Action isMain act={order("paused")}>Pause</Action>}
-          {repair.state !== "works" && repair.state !== "tries" && <Action act={order("done")}>End the repair</Action>}
+          {canMigrate && <IfPermitted to="repair"><Action isMain act={() => write("ChangeRepair", { id: repair.id, state: "tries", migrates: true })}>Try one with the latest version</Action></IfPermitted>}
+          {repair.state === "stopped" && <IfPermitted to="repair"><Action isMain={!canMigrate} act={order("tries")}>Try one again</Action></IfPermitted>}
+          {repair.state === "stopped" && <IfPermitted to="repair"><Action act={order("works")}>Continue anyway</Action></IfPermitted>}
+          {repair.state === "works" && <IfPermitted to="repair"><Action isMain act={order("paused")}>Pause</Action></IfPermitted>}
+          {repair.state !== "works" && repair.state !== "tries" && <IfPermitted to="repair"><Action act={order("done")}>End the repair</Action></IfPermitted>}
         </div>
       )}
       {repair.state === "works" && <p class="soft">The server does the work. You can close this page, or share its address.</p>}

@@ -5,6 +5,7 @@ import { change } from "../address";
 import type { Draft } from "../drafts";
 import { Fields } from "../fields";
 import { Action, Moment } from "../parts";
+import { IfPermitted } from "../permitted";
 import { isCancelled } from "../rows";
 import { runId, write } from "../server";
 import type { Repair, Run } from "../shapes";
@@ -83,11 +84,13 @@ export function FailedHandlers({ run }: { run: Run }) {
       </ul>
       {/* The rescue of a failed run concerns its own failure. */}
       {run.status !== "ERROR" && (
-        <div class="actions">
-          {run.canMoveHandlers && <FixPreview key={run.id} run={run} title="Retry with the latest version" />}
-          {held > 0 && <Action act={send({})}>{`Retry ${count(held, "failed call")}`}</Action>}
-          <Action act={send({ dismiss: true })} ask={`Dismiss ${count(handlers.length, "failure")}? No handler will be retried.`}>Dismiss</Action>
-        </div>
+        <IfPermitted to="repair">
+          <div class="actions">
+            {run.canMoveHandlers && <FixPreview key={run.id} run={run} title="Retry with the latest version" />}
+            {held > 0 && <Action act={send({})}>{`Retry ${count(held, "failed call")}`}</Action>}
+            <Action act={send({ dismiss: true })} ask={`Dismiss ${count(handlers.length, "failure")}? No handler will be retried.`}>Dismiss</Action>
+          </div>
+        </IfPermitted>
       )}
     </section>
   );

@@ -3,6 +3,7 @@
 import { useState } from "preact/hooks";
 import { to } from "../address";
 import { Action, Ago, Moment, runTitle, Section } from "../parts";
+import { IfPermitted } from "../permitted";
 import { write } from "../server";
 import type { Incident, Outage } from "../shapes";
 import { count } from "../text";
@@ -74,13 +75,13 @@ function OutageCard({ of: outage, failures }: { of: Outage; failures: Incident[]
         {failures.map((one) => (
           <p key={one.causeId}>
             <a href={to("runs", filterOf(one))}>{count(one.count, "run")} of <bdi>{one.workflow}</bdi></a> had no retry of <bdi>{one.step}</bdi> left, and failed.{" "}
-            <a class="button" href={to("repair", filterOf(one))}>Repair them</a>
+            <IfPermitted to="repair"><a class="button" href={to("repair", filterOf(one))}>Repair them</a></IfPermitted>
           </p>
         ))}
         {!outage.retried.length && <p class="soft">The workflows have caught the error, and decide when to try again.</p>}
         <div class="actions">
-          {outage.retried.length > 0 && <RetryTasksNow tasks={outage.retried} />}
-          <Action act={mark}>{acknowledged ? "Undo" : "Acknowledge"}</Action>
+          {outage.retried.length > 0 && <IfPermitted to="queue"><RetryTasksNow tasks={outage.retried} /></IfPermitted>}
+          <IfPermitted to="operate"><Action act={mark}>{acknowledged ? "Undo" : "Acknowledge"}</Action></IfPermitted>
         </div>
       </div>
     </li>

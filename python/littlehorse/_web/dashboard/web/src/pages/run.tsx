@@ -12,8 +12,10 @@ import { Correction, Corrections, Reruns } from "../correction";
 import { useDraft } from "../drafts";
 import { Fields } from "../fields";
 import { EventContent } from "../forms/event";
-import { Action, Ago, Blank, Moment, Section, Status, statusWord, tone, Trouble, Values, Waiting } from "../parts";
+import { Action, Ago, Blank, Choice, Moment, Section, Status, statusWord, tone, Trouble, Values, Waiting } from "../parts";
+import { IfPermitted } from "../permitted";
 import { Progress } from "../progress";
+import { Case } from "./case";
 import { FailedHandlers, RescueActions } from "./rescue";
 import { RetryNow } from "./retries";
 import { Signatures } from "./signatures";
@@ -57,6 +59,7 @@ export function RunPage({ fields }: { fields: URLSearchParams }) {
       {data.traceback && <details class="problem traceback" open><summary>Traceback</summary><pre tabIndex={0} aria-label="Traceback"><bdi>{data.traceback}</bdi></pre></details>}
       {data.status === "COMPLETED" && data.result && data.result.type !== "null" && <Values of={[{ name: "Result", value: data.result }]} />}
       {data.isCancelling && <p>The run was cancelled, and ends when it has cleaned up.</p>}
+      {data.hasFailedCleanup && <p>The run was cancelled, but its cleanup has failed, so some of its work is not undone. A rescue finishes the cleanup.</p>}
       <OtherReasons run={data} />
       <Reruns run={data} />
       {data.rescue?.refusal && <p><bdi>{data.rescue.refusal}</bdi></p>}
@@ -80,8 +83,9 @@ export function RunPage({ fields }: { fields: URLSearchParams }) {
       <Signatures run={data} />
       <Progress key={data.id} run={data} />
       <History run={data} thread={thread} position={position} fields={fields} />
-      {variables.length > 0 && <Section title="Variables"><Values of={withoutAgentState(variables)} run={data.id} /><Corrections run={data} /><Correction key={`${data.id} ${holder!.number}`} run={data} thread={holder!.number} variables={variables} /></Section>}
+      {variables.length > 0 && <Section title="Variables"><Values of={withoutAgentState(variables)} run={data.id} /><Corrections run={data} /><IfPermitted to="operate"><Correction key={`${data.id} ${holder!.number}`} run={data} thread={holder!.number} variables={variables} /></IfPermitted></Section>}
       <Relatives run={data} />
+      <Case key={`case ${data.id}`} id={data.id} />
       <p class="soft"><a href={apiAddress("download/run", { id: data.id })} download>Download the whole run</a>, with complete values</p>
     </>
   );
@@ -152,16 +156,24 @@ function Actions({ run }: { run: Run }) {
     <div class="actions">
       {rerun && <a class="button" href={to("run", { id: rerun })}>Open the rerun</a>}
       {run.stands[0]?.child && <a class="button" href={to("run", { id: run.stands[0].child })}>Open the failed run</a>}
-      <RescueActions key={`rescue ${run.id}`} run={run} />
-      {causes.some(({ kind }) => kind === "retry") && <RetryNow key={`retry ${run.id}`} rpc="RetryWfRunNow" requests={[{ wfRunId }]} />}
+      <IfPermitted to="repair"><RescueActions key={`rescue ${run.id}`} run={run} /></IfPermitted>
+      {causes.some(({ kind }) => kind === "retry") && <IfPermitted to="operate"><RetryNow key={`retry ${run.id}`} rpc="RetryWfRunNow" requests={[{ wfRunId }]} /></IfPermitted>}
       {below && <a class="button" href={to("run", { id: below.run })}>Open the waiting run</a>}
-      {awaited.map((stands) => <SendEvent key={waitName(stands)} run={run} stands={stands} isAwaited isAlone={awaited.length === 1} />)}
-      {run.handlers.map((stands) => <SendEvent key={`on ${stands.subject}`} run={run} stands={stands} />)}
+      <IfPermitted to="send">
+        {awaited.map((stands) => <SendEvent key={waitName(stands)} run={run} stands={stands} isAwaited isAlone={awaited.length === 1} />)}
+        {run.handlers.map((stands) => <SendEvent key={`on ${stands.subject}`} run={run} stands={stands} />)}
+      </IfPermitted>
       {abandoned && <a class="button" href={to("tasks", { name: abandoned.queue })}>Open the queue</a>}
       {causes.some(({ kind }) => kind === "person") && <a class="button" href={to("inbox")}>Open the inbox</a>}
-      {run.status === "HALTED" && <Action isMain act={() => write("ResumeWfRun", { wfRunId })}>Resume</Action>}
-      {run.status === "RUNNING" && <Action act={() => write("StopWfRun", { wfRunId })} ask={`Stop ${run.id}? It can be resumed.`}>Stop</Action>}
-      {["STARTING", "RUNNING", "HALTED", "ERROR"].includes(run.status) && !run.isCancelling && <CancelRun key={run.id} run={run} />}
+      <IfPermitted to="operate">
+        {run.status === "HALTED" && <Action isMain act={() => write("ResumeWfRun", { wfRunId })}>Resume</Action>}
+        {run.status === "RUNNING" && <Action act={() => write("StopWfRun", { wfRunId })} ask={`Stop ${run.id}? It can be resumed.`}>Stop</Action>}
+      </IfPermitted>
+      <IfPermitted to="repair">
+        {run.isCancelling || run.hasFailedCleanup
+          ? <Action act={() => write("CancelWfRun", { wfRunId, force: true })} ask={`End ${run.id} now? What it has not undone yet stays as it is.`}>Give up the cleanup</Action>
+          : ["STARTING", "RUNNING", "HALTED", "ERROR"].includes(run.status) && <CancelRun key={run.id} run={run} />}
+      </IfPermitted>
     </div>
   );
 }
@@ -170,16 +182,19 @@ function Actions({ run }: { run: Run }) {
 function CancelRun({ run }: { run: Run }) {
   const draft = useDraft(`cancel ${run.id}`);
   const [isOpen, open] = useState(false);
+  const [force, setForce] = useState(false);
   if (!isOpen) return <button type="button" onClick={() => open(true)}>Cancel the run</button>;
-  const help = "The run and its child runs clean up, and end for good. Their history stays.";
+  const help = `The run and its child runs ${force ? "end at once, and undo nothing" : "clean up, and end for good"}. Their history stays.`;
   const close = () => {
     draft.discard();
+    setForce(false);
     open(false);
   };
-  const cancel = () => write("CancelWfRun", { wfRunId: runId(run.id), reason: draft.texts.reason ?? "" });
+  const cancel = () => write("CancelWfRun", { wfRunId: runId(run.id), reason: draft.texts.reason ?? "", force });
   return (
     <div class="inline-form">
       <Fields fields={[{ name: "reason", title: "Reason", help, type: "STR", isRequired: false }]} draft={draft} />
+      {(run.workflow.isPython || run.children.length > 0) && <Choice isOn={force} set={setForce}>without its cleanup</Choice>}
       <Action isMain act={cancel} done={close}>Cancel it for good</Action>
       <button type="button" onClick={close}>Keep it</button>
     </div>

@@ -5,6 +5,7 @@ import { change, to } from "../address";
 import { useFoldedLines } from "../folding";
 import { Icon } from "../icons";
 import { Trouble, Waiting } from "../parts";
+import { IfPermitted } from "../permitted";
 import { RunRows } from "../rows";
 import { SelectionActions } from "./repair";
 import { earliestStart, Filters } from "./run-filters";
@@ -50,10 +51,12 @@ export function RunsPage({ fields }: { fields: URLSearchParams }) {
     <>
       <header class={chosen.length ? "row selected" : "row"}>
         <h1>Runs{total != null && <span class="total"> {total.toLocaleString("en")}</span>}</h1>
-        <SelectionActions rows={chosen} clear={() => selection.select(chosen, false)} />
-        {!chosen.length && act && data && data.rows.length > 1 && (parameters.workflow
-          ? <a class="button" href={to("repair", filters)}>{act} all that match</a>
-          : <span class="soft">Choose a workflow to {act.toLowerCase()} many at once</span>)}
+        <IfPermitted to="repair">
+          <SelectionActions rows={chosen} clear={() => selection.select(chosen, false)} />
+          {!chosen.length && act && data && data.rows.length > 1 && (parameters.workflow
+            ? <a class="button" href={to("repair", filters)}>{act} all that match</a>
+            : <span class="soft">Choose a workflow to {act.toLowerCase()} many at once</span>)}
+        </IfPermitted>
         {!chosen.length && data && data.rows.length > 0 && <a class="button" href={apiAddress("download/runs", filters)} download><Icon name="download" />Save as CSV</a>}
       </header>
       <Filters parameters={parameters} isFiltered={isFiltered} columns={columns} />

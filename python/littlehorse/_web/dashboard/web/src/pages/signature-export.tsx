@@ -6,7 +6,7 @@ import { Moment, Trouble, Waiting } from "../parts";
 import { apiAddress, useView } from "../server";
 import { count } from "../text";
 
-interface Row { time: number; signer: string; form: string; run: string; rerunOf: string; values: string; answer: string; isRefused: boolean; isChanged: boolean; changedBefore: string[]; deployedAfter: string[] }
+interface Row { time: number; signer: string; form: string; run: string; rerunOf: string; values: string; answer: string; isRefused: boolean; isChanged: boolean; changedBefore: string[]; deployedAfter: string[]; laterCalls: string }
 interface Period { from: string; to: string }
 
 // Each poll makes the server flush its stores, and past signatures rarely change.
@@ -40,7 +40,7 @@ export function SignaturesPage({ fields }: { fields: URLSearchParams }) {
         <>
           <p class="actions">{download("json")}{download("csv")}</p>
           <p class="soft">Days are in UTC. The JSON is the exact copy. The CSV is for spreadsheets, and marks numbers in texts so that they stay text.</p>
-          <p class="soft">The export lists changes of values and of workflow versions. It does not check the code of tasks and agents.</p>
+          <p class="soft">The export lists changes of values and of workflow versions. It does not check the code of tasks and agents. Nor can it tell which value a signer meant a call to get.</p>
         </>
       )}
       {!data ? !error && <Waiting />
@@ -65,6 +65,7 @@ function Rows({ rows, hasMore }: { rows: Row[]; hasMore: boolean }) {
             {row.changedBefore.length > 0 && <p class="bad">An operator had changed <bdi>{row.changedBefore.join(", ")}</bdi> before this signature. The run has the details.</p>}
             {row.deployedAfter.length > 0 && <p class="bad">Newly deployed code of <bdi>{row.deployedAfter.join(", ")}</bdi> has run after this signature.</p>}
             {row.isChanged && <p class="bad">This signature does not cover the later changes.</p>}
+            <p><strong>Later calls.</strong> <bdi>{row.laterCalls}</bdi></p>
           </li>
         ))}
       </ul>

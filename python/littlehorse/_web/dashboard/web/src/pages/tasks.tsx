@@ -3,6 +3,7 @@
 import { useState } from "preact/hooks";
 import { change, to } from "../address";
 import { Action, Ago, Blank, Section, Trouble } from "../parts";
+import { IfPermitted } from "../permitted";
 import { write } from "../server";
 import { useListView } from "../steady";
 import type { Outage, Queue } from "../shapes";
@@ -27,7 +28,7 @@ export function TasksPage({ fields }: { fields: URLSearchParams }) {
   const limit = fields.get("limit") ?? undefined;
   const { data, error } = useListView<Tasks>("tasks", { name, limit }, 5);
   if (!data) return <Blank error={error} />;
-  const isAbandoned = (queue: QueueWithResults) => queue.waiting > 0 && !queue.workers.length && !queue.isPaused;
+  const isAbandoned = (queue: QueueWithResults) => queue.isUnserved && !queue.isPaused;
   const application = fields.get("application") ?? "";
   const owned = data.queues.filter((queue) => !application || queue.application === application);
   const queues = owned.sort((one, other) => Number(isAbandoned(other)) - Number(isAbandoned(one)) || other.waiting - one.waiting || Number(one.isOfWorkflow) - Number(other.isOfWorkflow));
@@ -57,12 +58,13 @@ export function TasksPage({ fields }: { fields: URLSearchParams }) {
                 <td class="end spare">{queue.oldest !== null && <Ago at={queue.oldest} />}</td>
                 <td class="end spare">{queue.isOfWorkflow ? <span class="soft" title="A worker continues a run many times, so see the list of runs.">–</span> : queue.lately.done.toLocaleString("en")}</td>
                 <td class={queue.lately.failed ? "end bad" : "end soft"}>{queue.lately.failed ? share(queue.lately) : 0}</td>
-                <td>{queue.workers.length ? count(queue.workers.length, "worker") : <span class={isAbandoned(queue) ? "status bad" : "soft"}>no worker</span>}</td>
+                <td>{queue.workers.length && !isAbandoned(queue) ? count(queue.workers.length, "worker") : <span class={isAbandoned(queue) ? "status bad" : "soft"}>no worker</span>}</td>
               </tr>
             ))}
           </tbody>
         </table>
       )}
+      {queues.some((queue) => queue.workers.length) && <p class="soft">If no task waits for it, a worker that has stopped is counted for up to 90 seconds.</p>}
       {data.limits.length > 0 && <Limits limits={data.limits} chosen={limit} />}
       {chosenLimit && <Values limit={chosenLimit} values={data.values} />}
     </>
@@ -163,10 +165,12 @@ function One({ task, queue, isFailing }: { task: Task; queue: QueueWithResults; 
             <p>{count(done + failed, "attempt")} in the last hour{failed > 0 && <>, of which <span class="bad">{failed.toLocaleString("en")} failed</span></>}.
               On average, an attempt waits {duration(waited ?? 0)} for a worker and takes {duration(worked ?? 0)}.</p>
           )}
+          {queue.declineReason && <p class="bad">A worker has declined the oldest task: <bdi>{queue.declineReason}</bdi></p>}
+          {queue.isUnserved && !queue.declineReason && queue.workers.length > 0 && <p class="bad">These workers take none of its tasks. They have stopped, or cannot execute them now.</p>}
           {queue.workers.length
             ? <ul class="plain-list">{queue.workers.map((worker) => <li key={worker.id}><bdi>{worker.id}</bdi> <span class="soft">last seen <Ago at={worker.heardOf} /></span></li>)}</ul>
             : <p class={queue.waiting ? "bad" : "soft"}>No worker is polling this queue. Its tasks wait until you start one.</p>}
-          <p>{task.hasRetries && !isFailing && <RetryTasksNow tasks={[task.name]} />} <PauseButton task={task.name} isPaused={queue.isPaused} /> {task.workflows.includes(`task-${task.name}`) && <PurgeButton task={task.name} />}</p>
+          <p><IfPermitted to="queue">{task.hasRetries && !isFailing && <RetryTasksNow tasks={[task.name]} />} <PauseButton task={task.name} isPaused={queue.isPaused} /> {task.workflows.includes(`task-${task.name}`) && <PurgeButton task={task.name} />}</IfPermitted></p>
         </div>
       </div>
     </Section>

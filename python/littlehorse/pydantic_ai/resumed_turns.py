@@ -1,0 +1,158 @@
+"""Skips the past turns of an agent without hooks, by the state that its run had when a turn began (11/E-6624).
+
+Pydantic AI can continue from messages, but would then count its steps and retries from zero. So the run starts as
+usual, and gets the recorded state before its first request. If the library has a state that is unknown here, the run
+records no point.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Any
+
+from pydantic_ai import (
+    FunctionToolset,
+    ModelMessage,
+    ModelMessagesTypeAdapter,
+    ModelRequest,
+    ModelRequestNode,
+    RunContext,
+    RunUsage,
+    ToolReturnPart,
+)
+from pydantic_ai.capabilities import AbstractCapability
+from pydantic_ai.durable_exec import JSON_CODEC
+
+from littlehorse._values.compiled.checks import is_plain_json
+from littlehorse.agents.journal import Record
+from littlehorse.agents.recorded_values import decode, encode
+from littlehorse.agents.recorder import StepRecorder
+from littlehorse.agents.resume_points import ResumePoints
+from littlehorse.pydantic_ai.compaction_requests import pending_compaction
+from littlehorse.pydantic_ai.steps import TurnSteps
+
+_RECORDED_STATE = ("run_step", "output_retries_used", "default_output_modes")
+_RECORDED_TOOLS = ("established_tool_names", "offered_tool_names")
+
+_OTHER_STATE = frozenset(
+    (
+        *("message_history", "usage", "appended_messages", "compaction_requests"),
+        *("run_id", "conversation_id", "last_max_tokens", "last_model_request_parameters"),
+    )
+)
+"""The fields of the library's state that are handled separately, or that each run or request sets again."""
+
+_STATELESS_CAPABILITIES = frozenset(("ToolSearch", "PendingMessageDrainCapability", "Instrumentation"))
+"""The capabilities of the library that need no replay. It gives the first two to every agent."""
+
+
+class ResumedTurns:
+    """Records and restores the resume points of one pass."""
+
+    def __init__(self, steps: TurnSteps, recorder: StepRecorder) -> None:
+        self._steps = steps
+        self._recorder = recorder
+        self._history_length = 0
+        """Number of the messages of earlier runs."""
+
+    async def before_turn(self, ctx: RunContext[Any], node: ModelRequestNode[Any, Any]) -> None:
+        """Moves a new pass to the turn of the latest point. Before a new turn, it may record a point."""
+        if self._steps.turn == 0:
+            # Every pass has run the system prompts by now, so the changes of a point begin after theirs.
+            self._points, self._history_length = ResumePoints(self._recorder), len(ctx.messages)
+            is_plain_start = _can_resume(ctx) and _has_only_known_state(ctx)  # a system prompt may enqueue a message
+            if is_plain_start and (state := await self._points.restore()) is not None:
+                self._resume(ctx, node, state)
+        elif not self._steps.is_past and self._points.is_due() and _can_resume(ctx):
+            messages = [*ctx.messages[self._history_length :], node.request]
+            is_recordable = _has_only_known_state(ctx) and not self._has_masked_instructions(messages)
+            if is_recordable and (recorded := _recorded_messages(messages)) is not None:
+                usage, counts = JSON_CODEC.dump(RunUsage, ctx.usage), encode(_counts_of(ctx))
+                self._points.add({"turn": self._steps.turn, **recorded, "usage": usage, "counts": counts})
+
+    def _has_masked_instructions(self, messages: list[ModelMessage]) -> bool:
+        """No other record has the instructions, and the readers of an agent that `reveals` would see them."""
+        texts = {each.instructions or "" for each in messages if isinstance(each, ModelRequest)}
+        return any(self._steps.journal._masked.mask(text) != text for text in texts)
+
+    def _resume(self, ctx: RunContext[Any], node: ModelRequestNode[Any, Any], state: Record) -> None:
+        graph, counts = _graph_of(ctx), decode(state["counts"])
+        *messages, request = _messages_in(state)
+        ctx.messages.extend(messages)
+        node.request = request  # type: ignore[assignment]
+        self._steps.turn = state["turn"]
+        vars(ctx.usage).update(vars(JSON_CODEC.load(RunUsage, state["usage"])))
+        vars(graph.state).update(counts["state"])
+        vars(graph.deps).update(counts["tools"])
+        manager = graph.deps.tool_manager
+        manager.ctx = replace(ctx, run_step=graph.state.run_step, retries=counts["retries"])
+        manager.failed_tools, manager.succeeded_tools = counts["failed"], counts["succeeded"]
+
+
+def _graph_of(ctx: RunContext[Any]) -> Any:
+    """Returns the `state` and the `deps` of the library's graph; None with a version that does not show them."""
+    return getattr(vars(ctx).get("_output_submitter"), "ctx", None)
+
+
+def _can_resume(ctx: RunContext[Any]) -> bool:
+    """A capability or a toolset may have a state that only a replay rebuilds."""
+    if _graph_of(ctx) is None or ctx.agent is None or ctx.root_capability is None:
+        return False
+    capabilities: list[AbstractCapability[Any]] = []
+    ctx.root_capability.apply(capabilities.append)
+    others = [type(each) for each in capabilities if not type(each).__module__.startswith("littlehorse.")]
+    return all(_is_of_library(each) and each.__name__ in _STATELESS_CAPABILITIES for each in others) and all(
+        isinstance(each, FunctionToolset) and _is_of_library(type(each)) for each in ctx.agent.toolsets
+    )
+
+
+def _is_of_library(kind: type) -> bool:
+    return kind.__module__.startswith("pydantic_ai.")
+
+
+def _has_only_known_state(ctx: RunContext[Any]) -> bool:
+    state = vars(_graph_of(ctx).state)
+    unknown = state.keys() - _OTHER_STATE - set(_RECORDED_STATE)
+    return not any(state[name] for name in unknown) and pending_compaction(ctx) is None
+
+
+def _counts_of(ctx: RunContext[Any]) -> dict[str, object]:
+    graph = _graph_of(ctx)
+    manager = graph.deps.tool_manager
+    return {
+        "state": {name: value for name, value in vars(graph.state).items() if name in _RECORDED_STATE},
+        "tools": {name: value for name, value in vars(graph.deps).items() if name in _RECORDED_TOOLS},
+        "retries": manager.ctx.retries,
+        "failed": manager.failed_tools,
+        "succeeded": manager.succeeded_tools,
+    }
+
+
+def _recorded_messages(messages: list[ModelMessage]) -> Record | None:
+    """Returns None unless the messages would come back as they are. Results of tools keep their types."""
+    try:
+        results = {
+            place: encode([part.content, part.metadata])
+            for place, part in _results_in(messages)
+            if not is_plain_json([part.content, part.metadata])
+        }
+        recorded = {"messages": ModelMessagesTypeAdapter.dump_python(messages, mode="json"), "results": results}
+        return recorded if _messages_in(recorded) == messages else None
+    except ValueError:  # a part has no JSON form, or cannot be compared
+        return None
+
+
+def _messages_in(state: Record) -> list[ModelMessage]:
+    messages = ModelMessagesTypeAdapter.validate_python(state["messages"])
+    for place, part in _results_in(messages) if state["results"] else ():
+        if place in state["results"]:
+            part.content, part.metadata = decode(state["results"][place])
+    return messages
+
+
+def _results_in(messages: list[ModelMessage]) -> Iterator[tuple[str, ToolReturnPart]]:
+    for number, message in enumerate(messages):
+        for index, part in enumerate(message.parts):
+            if isinstance(part, ToolReturnPart):
+                yield f"{number}/{index}", part
