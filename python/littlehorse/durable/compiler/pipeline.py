@@ -71,6 +71,7 @@ from littlehorse.durable.compiler.shortcuts.survey import Survey, survey
 from littlehorse.durable.compiler.spec.annotations import Annotation, helper_types
 from littlehorse.durable.compiler.spec.call_sites import CallSites
 from littlehorse.durable.compiler.spec.closed_handlers import early_closings
+from littlehorse.durable.compiler.spec.deferred_work import deferred_work
 from littlehorse.durable.compiler.spec.differences import unsent_context_variables, zipped_sets
 from littlehorse.durable.compiler.spec.first_attempts import first_attempts
 from littlehorse.durable.compiler.spec.flow import Stop, find_flow
@@ -240,6 +241,7 @@ def _find_mistakes(workflow: FrozenWorkflow) -> tuple[CompileError, ...]:
     return (
         *first_attempts(workflow.freezer),
         *forgotten_awaits(trees),
+        *(() if workflow.is_wrapped else deferred_work(workflow.tree, trees)),  # a decorator may wait after it
         *invalid_calls(trees),
         *nested_definitions(trees),
         *waits_in_transactions(trees),
