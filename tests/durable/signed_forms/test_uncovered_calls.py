@@ -1,6 +1,7 @@
 """The export gives no positive verdict beside a call that it cannot relate to a signature."""
 
 import asyncio
+import contextlib
 from collections.abc import Iterator
 from typing import Any
 
@@ -48,9 +49,25 @@ async def remitted_independently() -> str:
     return await tenfold.start("DE1", 100)
 
 
+async def sign_briefly() -> None:
+    with contextlib.suppress(TimeoutError):
+        await ask_signed(Approval, group="b", timeout=0.2)
+
+
+@workflow
+async def remitted_after_timeout(is_escalated: bool) -> None:
+    if is_escalated:
+        await sign_briefly()
+    await sign("DE1", 100)
+    if not is_escalated:
+        await sign_briefly()
+    await remit("DE1", 100)
+
+
 @pytest.fixture(scope="module")
 def client(lh_server_of_session: Server) -> Iterator[Client]:
-    with served(lh_server_of_session, remitted_meanwhile, tenfold, remitted_independently, remit) as client:
+    workflows = remitted_meanwhile, tenfold, remitted_independently, remitted_after_timeout
+    with served(lh_server_of_session, *workflows, remit) as client:
         yield client
 
 
@@ -119,3 +136,27 @@ def test_a_flag_equals_only_a_flag_of_its_name() -> None:
     assert other["later_calls_summary"].startswith(f"{UNSEEN} pay(express=true).")
     [same] = verdicts(form, ("pay", A | {"review": {"approved": True}}))
     assert same["later_calls_verdict"] == "only_seen_values"
+
+
+@pytest.mark.parametrize(("is_escalated", "verdict"), [(False, "inconclusive"), (True, "only_seen_values")])
+def test_a_payment_that_follows_an_unanswered_form(client: Client, is_escalated: bool, verdict: str) -> None:
+    """06/E-8126. A form that has timed out before the signature casts no doubt on it."""
+    signature = signed(client.start(remitted_after_timeout, is_escalated))
+    assert signature["later_calls_verdict"] == verdict
+    assert ("A later form has no answer" in signature["later_calls_summary"]) != is_escalated
+
+
+@pytest.mark.parametrize(
+    ("arguments", "verdict"),
+    [
+        ({"source": "DE2", "target": "DE1"}, "inconclusive"),
+        ({"order": {"source": "DE2", "to": "DE1"}}, "inconclusive"),
+        ({"source": "DE1", "target": "DE2"}, "only_seen_values"),
+        ({"source": "DE1", "to": "DE2"}, "only_seen_values"),
+    ],
+)
+def test_swapped_arguments_get_no_positive_verdict(arguments: dict[str, Any], verdict: str) -> None:
+    """06/E-8129."""
+    [found] = verdicts(("Ann", {"transfer": {"source": "DE1", "target": "DE2"}}), ("pay", arguments))
+    assert found["later_calls_verdict"] == verdict
+    assert ("Passed under the name of another value" in found["later_calls_summary"]) == (verdict == "inconclusive")

@@ -19,6 +19,7 @@ from littlehorse._runs.story.run_data import PAGE_SIZE, fetch_history, list_node
 from littlehorse._text.run_ids import run_id_of, run_name
 from littlehorse.client.catalog.schemas import to_exact_json
 from littlehorse.model import (
+    COMPLETED,
     ERROR,
     EXCEPTION,
     ListTaskRunsRequest,
@@ -57,6 +58,14 @@ class Gap(NamedTuple):
     reason: str
 
 
+class UnansweredForm(NamedTuple):
+    """A form that is open, has timed out or was cancelled."""
+
+    name: str
+    opened_ms: int
+    closed_ms: float
+
+
 @dataclass(slots=True)
 class CaseCalls:
     """What can be read of the calls of a case."""
@@ -67,6 +76,7 @@ class CaseCalls:
     """The times at which its reruns began, by their ids. What they have of earlier times is a copy."""
     start_ms: int = 0
     """Earlier signatures belong to a deleted case with the same id."""
+    unanswered: list[UnansweredForm] = field(default_factory=list)
 
 
 def held_items(call: Call, root: WfRunId) -> Iterator[HeldItem]:
@@ -143,6 +153,7 @@ class _Reader:
         events = self._emitted(run.id, later)
         self.case.calls += filter(None, (_recorded(name, node, tasks, events) for node in later))
         self.case.gaps += _independent_runs(later)
+        self.case.unanswered += _unanswered_forms(nodes)
 
     def _held_of(self, name: str, run: WfRun) -> list[HeldItem]:
         """Returns what is left of the earlier generations of a run."""
@@ -206,6 +217,13 @@ def _independent_runs(nodes: list[NodeRun]) -> Iterator[Gap]:
         id = node.run_child_wf.child_wf_run_id
         if id.id and not id.HasField("parent_wf_run_id") and not is_renewal(node.node_name):
             yield Gap(node.arrival_time.ToMilliseconds(), f"{run_name(id)} is an independent run")
+
+
+def _unanswered_forms(nodes: list[NodeRun]) -> Iterator[UnansweredForm]:
+    for node in nodes:
+        if node.HasField("user_task") and node.status != COMPLETED:
+            closed_ms = node.end_time.ToMilliseconds() if node.HasField("end_time") else math.inf
+            yield UnansweredForm(node_title(node.node_name), node.arrival_time.ToMilliseconds(), closed_ms)
 
 
 def _has_continued(run: WfRun) -> bool:

@@ -10,14 +10,14 @@ from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC
-from itertools import chain
+from itertools import chain, takewhile
 from typing import Literal, NamedTuple, TypedDict
 
 from littlehorse._values.readers.timestamps import from_milliseconds
 from littlehorse.client.catalog.later_calls.approvals import Approval, Target
 from littlehorse.client.catalog.later_calls.matching import Finding, Matcher, Status
 from littlehorse.client.catalog.later_calls.parts import is_number, shortened
-from littlehorse.client.catalog.later_calls.reading import CaseCalls, Gap, RecordedCall
+from littlehorse.client.catalog.later_calls.reading import CaseCalls, Gap, RecordedCall, UnansweredForm
 from littlehorse.client.catalog.later_calls.sentences import (
     Example,
     argument_text,
@@ -180,6 +180,8 @@ def compare(signatures: Sequence[SeenValues], case: CaseCalls) -> list[Verdict]:
             if approval := approvals[number]:
                 matcher.add(approval)
     rest, verdicts = _Rest(), {}
+    bypassed = [it for it in case.unanswered if named and it.opened_ms <= named[-1][0].time_ms]
+    bypassed.sort(key=lambda it: it.closed_ms, reverse=True)
     for time_ms, is_call, number in reversed(events):
         if is_call:
             rest.prepend(case.calls[number], *findings[number])
@@ -187,6 +189,7 @@ def compare(signatures: Sequence[SeenValues], case: CaseCalls) -> list[Verdict]:
         seen, later = signatures[number], rest if time_ms >= case.start_ms else _Rest()
         missing = gap.reason if time_ms <= gap.until_ms or seen.since_ms < gap.until_ms else ""
         reasons = sentence("Called while the form was open", _calls_while_open(seen, named))
+        reasons += sentence("A later form has no answer", _forms_after(seen, bypassed) if later.count else ())
         reasons += [seen.reason] if seen.reason else []
         verdicts[number] = _verdict(later, approvals[number], missing, reasons, listed[number])
     return [verdicts[number] for number in range(len(signatures))]
@@ -200,6 +203,11 @@ def _calls_while_open(seen: SeenValues, named: list[tuple[RecordedCall, str]]) -
         # The form's own run, and those above it, may have started in the millisecond of the opening.
         if not (call.child and f"{seen.run}_".startswith(f"{call.child}_")):
             yield text
+
+
+def _forms_after(seen: SeenValues, forms: list[UnansweredForm]) -> Iterator[str]:
+    """Names the forms that were open after a signature. The one that was closed last comes first in `forms`."""
+    return (it.name for it in takewhile(lambda it: it.closed_ms > seen.time_ms, forms))
 
 
 def _seen_below(
@@ -287,7 +295,10 @@ def _passed_over(rest: _Rest, own: Approval) -> Iterator[str]:
 def _own_arguments(rest: _Rest, own: Approval) -> Iterable[str]:
     """Names the arguments that a signature has, with its own names for them, numbers first."""
     in_order = reversed(rest.by_approval[own])
-    examples = sorted(in_order, key=lambda it: not is_number(it[1].leaf))
+    return _as_seen_in(own, sorted(in_order, key=lambda it: not is_number(it[1].leaf)))
+
+
+def _as_seen_in(own: Approval, examples: Iterable[Example]) -> Iterable[str]:
     named = ((call, it._replace(equal_to=own.paths_of(it.leaf.key))) for call, it in examples)
     return dict.fromkeys(map(argument_text, named))
 
@@ -296,7 +307,9 @@ def _choices(rest: _Rest, own: Approval, unused_places: set[str]) -> list[str]:
     """Returns the sentences about values of a signature that a call may have taken in place of others (06/E-8129)."""
     rivals = (rival_text(call, leaves) for call, leaves in own.rivals if leaves[0].place not in unused_places)
     replaced = (prefill_text(it) for it in own.replaced if it.key in rest.passed)
+    misnamed = (it for it in reversed(rest.by_approval[own]) if own.is_misnamed(it[1].leaf))
     return [
+        *sentence("Passed under the name of another value", _as_seen_in(own, misnamed)),
         *sentence("Called with another value of the same kind", rivals),
         *sentence("A call has got a prefill that the signer had replaced", replaced),
         *sentence("Masked in this export, and so not compared", map(value_text, own.masked)),
