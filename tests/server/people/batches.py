@@ -2,6 +2,7 @@
 
 import asyncio
 from dataclasses import dataclass
+from typing import Any
 
 from littlehorse.durable import ask_signed, each, workflow
 
@@ -141,5 +142,47 @@ async def partly_secret(users: list[str], invoices: list[Invoice], masks_number:
         await each((with_masked_amount(user, invoice) for user, invoice in forms), at_once=1)
 
 
+async def show_item(user: str, item: dict[str, Any]) -> None:
+    await ask_signed(Approval, user=user, shows="item")
+
+
+@workflow
+async def by_item(users: list[str], items: list[dict[str, Any]], shape: str, total: int = 900) -> None:
+    """Has no name that identifies anything."""
+    if shape == "each":
+        await each((show_item(*it) for it in zip(users, items, strict=True)), at_once=1)
+        return
+    for user, item in zip(users, items, strict=True):
+        what, betrag = item["what"], item["betrag"]  # noqa: F841 - shown
+        if shape == "record":
+            await ask_signed(Approval, user=user, shows=("item", "user"))
+        elif shape == "fields":
+            await ask_signed(Approval, user=user, shows=("what", "betrag"))
+        elif shape == "amount":
+            await ask_signed(Approval, user=user, shows="betrag")
+        else:
+            await ask_signed(Approval, user=user, shows=("item", "total"))
+
+
+@workflow
+async def by_name(users: list[str], names: list[str], user_ids: list[int]) -> None:
+    for user, name in zip(users, names, strict=False):  # noqa: B007 - shown
+        await ask_signed(Approval, user=user, shows="name")
+    for user, user_id in zip(users, user_ids, strict=False):  # noqa: B007 - shown
+        await ask_signed(Approval, user=user, shows="user_id")
+
+
+@workflow
+async def item_twice(users: list[str], items: list[dict[str, Any]], is_copied: bool) -> None:
+    """Two levels see the first item, which changes in between."""
+    item = items[0]
+    for user in users:
+        await ask_signed(Approval, user=user, shows="item")
+        if is_copied:
+            items.append(item := item | {"what": "approved"})
+        else:
+            item["what"] = "approved"
+
+
 ALL = [in_child, at_once, in_loop, in_two_loops, in_secret, with_masked_amount, with_masked_number, partly_secret]
-ALL += [with_tickets, with_matter_as_text]
+ALL += [with_tickets, with_matter_as_text, by_item, by_name, item_twice]

@@ -139,6 +139,39 @@ def test_a_loop_without_shows(accounting: Bank) -> None:
     assert not signs_the_last(accounting, bob, [bob, ann], batches.in_two_loops, [ann, bob], [1, 2])
 
 
+ITEMS = [
+    {"what": "Laptop", "betrag": 900, "supplier": "Acme"},
+    {"what": "Desk", "betrag": 800, "supplier": "Acme"},
+]
+
+
+def test_the_items_of_a_list_are_different_matters(accounting: Bank) -> None:
+    """06/E-9125."""
+    ann, bob = accounting.sign_in("ann"), accounting.sign_in("bob")
+    accounting.leave(ann, bob)
+    for shape in ("record", "fields", "each"):
+        assert signs_the_last(accounting, bob, [bob], batches.by_item, [bob, ann], ITEMS, shape), shape
+    assert signs_the_last(accounting, bob, [bob], batches.by_name, [bob, ann], ["Cem", "Dan"], [])
+    assert signs_the_last(accounting, bob, [bob], batches.by_name, [bob, ann], [], [4711, 4712])
+
+
+def test_the_levels_in_a_list_are_one_matter(accounting: Bank) -> None:
+    """06/E-9125: they show something in common, or differ only in their amounts and roles."""
+    ann, bob = accounting.sign_in("ann"), accounting.sign_in("bob")
+    accounting.leave(ann, bob)
+    for shape in ("with total", "amount"):
+        assert not signs_the_last(accounting, bob, [bob], batches.by_item, [bob, ann], ITEMS, shape), shape
+    levels = [
+        {"what": "Laptop", "betrag": 900, "role": "manager"},
+        {"what": "Laptop", "betrag": 800, "role": "director"},
+    ]
+    assert not signs_the_last(accounting, bob, [bob], batches.by_item, [bob, ann], levels, "record")
+    of_one_order = [it | {"order_id": 7} for it in ITEMS]
+    assert not signs_the_last(accounting, bob, [bob], batches.by_item, [bob, ann], of_one_order, "record")
+    for is_copied in (False, True):
+        assert not signs_the_last(accounting, bob, [bob], batches.item_twice, [bob, ann], ITEMS, is_copied)
+
+
 def test_forms_that_show_the_same_are_one_matter(accounting: Bank) -> None:
     """06/E-9125: neither a ticket for each level nor the type of `matter` separates them."""
     ann, bob = accounting.sign_in("ann"), accounting.sign_in("bob")

@@ -14,6 +14,7 @@ shows. Its signature also binds the variables of callers that have passed the sa
 | `detours.py` | finds the calls that get an unsigned value through such a variable, or through a loop |
 | `matters.py` | finds what a form concerns, so that a deputy can sign several forms of a batch |
 | `identifiers.py` | recognises the values that identify it |
+| `batch_items.py` | finds the item of a list that a form shows |
 | `bindings.py` | reads the value of a binding, and keeps the bindings of a run up to date |
 | `shown_values.py` | converts a value to what a form shows |
 """

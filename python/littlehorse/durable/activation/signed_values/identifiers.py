@@ -19,6 +19,8 @@ class Rank(enum.IntEnum):
     """What a value identifies. A thing of a later rank may have many of an earlier one."""
 
     INVOICE = enum.auto()
+    ITEM = enum.auto()
+    """An item of a batch. Its place in a list identifies it, and not a name."""
     ORDER = enum.auto()
     OTHER = enum.auto()
     PARTY = enum.auto()
@@ -35,6 +37,8 @@ _CIRCUMSTANCES = re.compile(
     "|level|step|stage|round|attempt|version|revision|account|iban|bank|cost|budget|batch|company|tenant|run|form"
 )
 """Matches the words for who signs, at which step, and who pays. These change within a matter, or serve many."""
+_SUBJECTS = ("user", "account")
+"""Those of these words whose id may also be all that a form concerns, as in a review of access rights."""
 _WORD = re.compile(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])")
 _CODE = re.compile(r"[A-Z]{1,8}[-/]\d[\w/-]{0,40}+")
 """Matches a text such as `INV-7`, which identifies something under any name."""
@@ -50,13 +54,13 @@ _POSITIONS = range(10)
 
 def rank_of(path: Path, value: object) -> Rank | None:
     """Returns what the value at a path identifies; None if it may change while the matter stays the same."""
-    words = [word.lower() for name in path for word in _WORD.findall(name)]
+    words = _words_of(path)
     if not words or type(value) not in (int, str) or value == "":
         return None
     is_id = words[-1] in _ID_WORDS
     noun = words[-2] if words[1:] and (is_id or words[-1] == "name") else words[-1]
     rank = _NOUNS.get(noun)
-    if rank is not Rank.INVOICE and any(map(_CIRCUMSTANCES.fullmatch, words)):
+    if rank is not Rank.INVOICE and is_circumstance(path):
         return None
     if rank is Rank.PARTY:
         return rank
@@ -65,6 +69,24 @@ def rank_of(path: Path, value: object) -> Rank | None:
     if is_id:
         return None if words == ["number"] and value in _POSITIONS else Rank.OTHER
     return Rank.OTHER if isinstance(value, str) and _CODE.fullmatch(value) else None
+
+
+def is_circumstance(path: Path) -> bool:
+    """Returns whether a path has a word for who signs, at which step, or who pays."""
+    return any(map(_CIRCUMSTANCES.fullmatch, _words_of(path)))
+
+
+def describes_item(path: Path, value: object) -> bool:
+    """Returns whether a value may tell the items of a batch apart. An amount does not, because a level may lower it."""
+    match _words_of(path):
+        case [*_, noun, last] if noun in _SUBJECTS and last in _ID_WORDS:
+            return True
+    is_text = isinstance(value, str) and any(map(str.isalpha, value))
+    return (is_text and not is_circumstance(path)) or rank_of(path, value) is not None
+
+
+def _words_of(path: Path) -> list[str]:
+    return [word.lower() for name in path for word in _WORD.findall(name)]
 
 
 def mentions_in(text: str) -> Iterator[tuple[Path, str]]:

@@ -15,11 +15,11 @@ from typing import NamedTuple
 from uuid import UUID
 
 from littlehorse._connection.admin.signed_forms_pb2 import DeclaredValue
-from littlehorse._values.classes import is_pydantic_model, record_fields
 from littlehorse._values.notes.messages import data_of_message
 from littlehorse._values.notes.secrets import STARS, has_secret_notes, without_secrets
+from littlehorse.durable.activation.signed_values.batch_items import fields_of, place_in_batch
 from littlehorse.durable.activation.signed_values.bindings import digest_of
-from littlehorse.durable.activation.signed_values.identifiers import Path, Rank, mentions_in, rank_of
+from littlehorse.durable.activation.signed_values.identifiers import Path, Rank, describes_item, mentions_in, rank_of
 from littlehorse.durable.activation.signed_values.watcher import Watcher
 from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.scope import scope
@@ -29,8 +29,6 @@ from littlehorse.worker.calling.masked_texts import MASK
 
 _EXPLICIT = "matter"
 """The name in `shows=` with which a workflow states the matter itself."""
-_FIELDS_MAX = 64
-"""Size from which a mapping is a collection. Reading one for each form of a batch would take quadratic time."""
 _DEPTH_MAX = 3
 """Number of the names in a path. `row.invoice.number` has three."""
 _NAME_FIELDS = ("name", "login", "username", "email")
@@ -57,6 +55,8 @@ def matter_of(
         for it in filter(lambda it: it.objects, form.bindings):
             parts += reader.parts_of_variable(tuple(it.name.split(".")), it.objects[-1], is_in_workflow=True)
     visible = [*_identifiers((), parts), *_identifiers(("notes",), mentions_in(notes))]
+    if shows and all(it.rank is Rank.PARTY for it in visible):
+        visible += reader.identifiers_of_item(form, parts)
     # Of the sources with the most specific identifier, the nearest one decides.
     sources = filter(None, (visible, *map(reader.identifiers_in, _callers(form))))
     found = min(sources, key=lambda source: min(it.rank for it in source), default=None)
@@ -137,6 +137,19 @@ class _Reader:
                 found += (it for it in _identifiers((code.co_qualname, frame.pc), parts) if it.rank <= Rank.ORDER)
         return found
 
+    def identifiers_of_item(self, form: SigningCall, parts: Sequence[tuple[Path, object]]) -> list[_Identifier]:
+        """Returns the position and the description of the item of a list, if a form shows nothing else.
+
+        The levels of one matter may be the items of a list too, but their forms also show what they share.
+        """
+        description = [value for path, value in parts if describes_item(path, value)]
+        shown = [it.objects[-1] for it in form.bindings if it.objects and not self._is_assignee(it.objects[-1])]
+        place = place_in_batch(shown, [*_callers(form), scope.loop.frame]) if description else None
+        if place is None:
+            return []
+        texts = str(place.position), MASK if _has_mask(description) else digest_of(description)
+        return [_Identifier(Rank.ITEM, (place.batch, place.length), text) for text in texts]
+
     def parts_of_variable(self, path: Path, value: object, is_in_workflow: bool) -> list[tuple[Path, object]]:
         """Returns the parts of a variable, or only a mask if one of them may be masked."""
         if path[0].startswith("_"):  # such as a variable that the compiler has added
@@ -150,23 +163,10 @@ class _Reader:
             if not self._is_assignee(value):
                 yield path, MASK if value == STARS else str(value) if type(value) is UUID else value
             return
-        fields = _fields_of(value) if len(path) < _DEPTH_MAX else {}
+        fields = fields_of(value) if len(path) < _DEPTH_MAX else {}
         if not any(self._is_assignee(fields.get(name)) for name in _NAME_FIELDS):
             for name, field in fields.items():
                 yield from self.parts((*path, name), field)
 
     def _is_assignee(self, value: object) -> bool:
         return type(value) is str and value.casefold() in self._assignees
-
-
-def _fields_of(value: object) -> Mapping[str, object]:
-    """Returns the fields of a record, or of a small dictionary, without those that only workers get."""
-    if type(value) is dict:
-        return {key: it for key, it in value.items() if type(key) is str} if len(value) <= _FIELDS_MAX else {}
-    cls = type(value)
-    model_fields = getattr(cls, "model_fields", {}) if is_pydantic_model(cls) else {}
-    hidden = {name for name, field in model_fields.items() if field.exclude}
-    names = [name for name in record_fields(cls) if name not in hidden]
-    # The descriptor of a field may load it from a database.
-    stored = getattr(value, "__dict__", None) if names else None
-    return {name: stored.get(name) if stored else getattr(value, name, None) for name in names}
