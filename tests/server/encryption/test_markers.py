@@ -1,8 +1,10 @@
 """Markers in every kind of value are in the files without a key, and in none with it (10/E-9310, E-9314, E-9315)."""
 
 import base64
+import gzip
 import secrets
 import time
+import zlib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -10,6 +12,8 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Any
 
+import pytest
+import zstandard
 from anyio.from_thread import start_blocking_portal
 
 from littlehorse.client import Client, Range
@@ -19,9 +23,10 @@ from littlehorse.worker import Workers
 from tests.conformance import test_marker as cases
 from tests.conformance.sites import Site, open_site
 from tests.faults.backups import lh, run_lh
-from tests.faults.disks import contains
+from tests.faults.disks import contains, has_trace_of
 from tests.server.archive.ledger import Ledger
 from tests.server.archive.moments import archived_until
+from tests.server.encryption.contents import contents_of
 from tests.server.encryption.keys import Key, encrypted
 from tests.support.driver import eventually
 
@@ -71,7 +76,18 @@ def forms_of(text: str) -> list[str]:
 
 
 def found_in(folder: Path, markers: dict[str, str]) -> set[str]:
-    return {place for place, text in markers.items() if contains(folder, forms_of(text))}
+    content = contents_of(folder)
+    return {
+        place for place, text in markers.items() if any(has_trace_of(it.encode(), content) for it in forms_of(text))
+    }
+
+
+@pytest.mark.parametrize("compress", [zlib.compress, gzip.compress, zstandard.compress])
+def test_the_search_finds_a_compressed_marker(tmp_path: Path, compress: Callable[[bytes], bytes]) -> None:
+    marker = secrets.token_hex(16)
+    (tmp_path / "file").write_bytes(b"before" + compress((secrets.token_hex(500) + marker).encode()) + b"after")
+    assert not contains(tmp_path, [marker])
+    assert found_in(tmp_path, {"planted": marker, "other": secrets.token_hex(16)}) == {"planted"}
 
 
 def copy(site: Site, folder: Path) -> int:
@@ -93,14 +109,16 @@ def test_a_key_leaves_no_value_in_any_file(tmp_path: Path, give: Callable[..., N
             waiting = client.workflow(late)()
             eventually(lambda: waiting.waits_for("code"), "it waits")
         copy(site, tmp_path / "plain")
-        for folder in (site.server.data_dir, tmp_path / "plain/backup", tmp_path / "plain/archive"):
-            assert found_in(folder, before | {"id": number}) == {*before, "id"}
         assert lh("encryption", address=site.server.address).returncode == 1
         export = cases.exported(client.run_by_id(number))
         site.server.terminate()
+        for folder in (site.server.data_dir, tmp_path / "plain/backup", tmp_path / "plain/archive"):
+            assert found_in(folder, before | {"id": number}) == {*before, "id"}
         give(key)
         encrypted(site.server.start(), key)
+        site.server.kill()  # its files must not change while they are read
         assert found_in(site.server.data_dir, before) == set()
+        site.server.start()
         with working():
             after = plant(client, "second") | {"masked later": secrets.token_hex(16)}
             waiting.send_event("code", after["masked later"])
