@@ -12,13 +12,13 @@ from http import HTTPStatus
 from urllib.parse import urlsplit
 
 import grpc
-from starlette.datastructures import Headers
+from starlette.datastructures import Headers, QueryParams
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import RedirectResponse, Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from littlehorse._process.loggers import logger_of
-from littlehorse._web import request_checks
+from littlehorse._web import http_listener, request_checks
 from littlehorse._web.dashboard import response as dashboard
 from littlehorse._web.dashboard.response import RequestError, as_json, error_response, server_error_response
 from littlehorse._web.server_access import ServerAccess
@@ -45,7 +45,7 @@ BODY_SECONDS = 20.0
 BODIES_BYTES_MAX = 32 << 20
 # Bodies up to this size are always accepted, so that large ones cannot keep out forms and starts.
 SMALL_BODY_BYTES = 16 << 10
-# A request can outlast its connection, so the limit of connections does not cover this.
+# A request can outlast its connection, so the limit of connections does not cover this. Waits do not count.
 REQUESTS_MAX = 1024
 _HEADERS = [
     (name.lower().encode(), value.encode())
@@ -59,6 +59,7 @@ _API_HEADERS = [
     if header[0] in (b"cache-control", b"x-content-type-options", b"cross-origin-resource-policy")
 ]
 _BUSY = "Too many requests are in progress; try again in a moment."
+_TOO_MANY_WAITS = "Too many requests are waiting; try again in a moment, or without `wait`."
 
 
 class Guard:
@@ -76,6 +77,8 @@ class Guard:
         self._names = {request_checks.host_name(host) for host in hosts if host}
         self._prefix = public.path.removesuffix("/")
         self._requests = 0
+        self._waits = 0
+        """Number of the requests with `?wait=`, which are among `_requests`."""
         self._body_bytes = 0
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -120,7 +123,7 @@ class Guard:
         request_checks.check_host(headers, self._names)
         if "transfer-encoding" in headers and not _is_for_api(scope):
             raise RequestError(411, "no length", "Changes need a Content-Length.")
-        if self._requests > REQUESTS_MAX:
+        if self._requests - self._waits > REQUESTS_MAX:
             raise RequestError(503, "busy", _BUSY)
         # A dashboard that other machines can reach serves data only if its server demands tokens. The static files are
         # exempt from this check: they are the same for all users, and the page must load to report an outage.
@@ -137,9 +140,27 @@ class Guard:
             async def receive_body() -> Message:
                 return pending.pop() if pending else await receive()
 
-            await self._routes(scope, receive_body, send)
+            is_wait = _is_for_api(scope) and scope["query_string"] and "wait" in QueryParams(scope["query_string"])
+            await (self._serve_wait if is_wait else self._routes)(scope, receive_body, send)
         finally:
             self._body_bytes -= reserved
+
+    async def _serve_wait(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serves a request whose response may be held. Raises RequestError, before any effect, if there is no room."""
+        if self._waits >= http_listener.WAITERS_MAX or not scope["state"][http_listener.ADMIT_WAITER]():
+            raise RequestError(503, "busy", _TOO_MANY_WAITS)
+
+        async def send_or_close(message: Message) -> None:
+            # Otherwise callers without a valid token could keep thousands of connections.
+            if message["type"] == "http.response.start" and message["status"] >= HTTPStatus.BAD_REQUEST:
+                message = {**message, "headers": [*message["headers"], (b"connection", b"close")]}
+            await send(message)
+
+        self._waits += 1
+        try:
+            await self._routes(scope, receive, send_or_close)
+        finally:
+            self._waits -= 1
 
     async def _body_bytes_max(self, scope: Scope, headers: Headers) -> int:
         """Returns the maximum size of the body. Raises RequestError for a large answer from an unknown caller."""

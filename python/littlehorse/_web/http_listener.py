@@ -2,6 +2,10 @@
 
 uvicorn's own server neither limits the time for the head of a request nor counts connections during their TLS
 handshake, so connections are accepted here.
+
+A *waiter* is a connection on which the API has held a response, as for `?wait=30`. Waiters have a limit of their own,
+so that they never keep out the request that ends their wait. The application admits one with a call of
+`scope["state"][ADMIT_WAITER]`.
 """
 
 from __future__ import annotations
@@ -11,9 +15,10 @@ import asyncio.sslproto
 import contextlib
 import logging
 import socket
+import sys
 import threading
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 
 import h11
 from starlette.types import ASGIApp, Receive, Scope, Send
@@ -27,8 +32,13 @@ from littlehorse._web.settings.tls import Certificate
 
 logger = logger_of(__name__)
 
-# Many systems allow a process 1,024 open files.
-CONNECTIONS_MAX = 512
+# Number of connections other than waiters. Many systems allow a process 1,024 open files, and Windows watches only 512.
+CONNECTIONS_MAX = 250 if sys.platform == "win32" else 512
+# Each takes about 30 KiB, and with TLS about 100 KiB more.
+WAITERS_MAX = 8192
+# Files that the process needs for other things than its clients.
+OTHER_FILES = 256
+ADMIT_WAITER = "admit_waiter"
 # Two TLS records. With asyncio's 256 KiB, the buffers of a connection grow to three times that.
 TLS_READ_BYTES = 32 << 10
 # For the TLS handshake, and for the head of a request.
@@ -58,11 +68,27 @@ _INVALID = _refusal(400, "Bad Request", "bad request", "This is not a valid HTTP
 _SLOW = _refusal(408, "Request Timeout", "too slow", "The request did not arrive in time.")
 
 
+def _room_for_waiters() -> int:
+    """Raises the limit of open files as far as waiters need it, and returns their possible number."""
+    if sys.platform == "win32":
+        return CONNECTIONS_MAX
+    import resource  # Windows lacks it
+
+    others = CONNECTIONS_MAX + OTHER_FILES
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    files = others + WAITERS_MAX if hard == resource.RLIM_INFINITY else min(others + WAITERS_MAX, hard)
+    if soft != resource.RLIM_INFINITY and soft < files:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (files, hard))
+    return max(files - others, min(files // 4, WAITERS_MAX))
+
+
 class _Connection(H11Protocol):
     """A connection on which the head of each request has a deadline."""
 
-    def __init__(self, config: Config, state: ServerState, accepted: socket.socket) -> None:
-        super().__init__(config, state, {})
+    def __init__(
+        self, config: Config, state: ServerState, accepted: socket.socket, admit: Callable[[_Connection], bool]
+    ) -> None:
+        super().__init__(config, state, {ADMIT_WAITER: lambda: admit(self)})
         self.accepted = accepted
         self.idle_since = time.monotonic()
         self.has_ended = asyncio.Event()
@@ -98,6 +124,7 @@ class _Connection(H11Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         self._stop_head_timer()
         self.has_ended.set()
+        self.app_state = {}  # it refers to this connection, whose buffers would wait for the garbage collector
         super().connection_lost(exc)
 
     def send_400_response(self, msg: str) -> None:
@@ -122,6 +149,18 @@ class _Connection(H11Protocol):
     def _on_head_timeout(self) -> None:
         # Browsers open connections in advance, and would take a refusal for the response to their next request.
         self._refuse(_SLOW if self.conn.trailing_data[0] else None)
+
+
+def _evict(connections: Iterable[_Connection]) -> bool:
+    """Ends the connection that has waited longest for its client; returns False if there is none to end."""
+    waiting = (connection for connection in connections if connection.is_waiting)
+    oldest = min(waiting, key=lambda connection: connection.idle_since, default=None)
+    if oldest is None or time.monotonic() - oldest.idle_since < EVICTION_SECONDS:
+        return False
+    # It stays in the table until it has ended, but must not be chosen twice.
+    oldest.idle_since = float("inf")
+    oldest.cut()
+    return True
 
 
 class HttpListener:
@@ -155,6 +194,9 @@ class HttpListener:
         self._config.load()
         self._state = ServerState()
         self._connections: dict[_Connection, asyncio.Task[None]] = {}
+        self._ordinary: set[_Connection] = set()
+        """Those of the connections that are not waiters."""
+        self._waiters_max = _room_for_waiters()
         self._closing = asyncio.Event()
         self._loop = asyncio.SelectorEventLoop()  # the default loop of Windows has no `add_reader`
         listening.setblocking(False)
@@ -215,8 +257,9 @@ class HttpListener:
                 await asyncio.sleep(PAUSE_SECONDS)
                 continue
             accepted.setblocking(False)
-            if len(self._connections) < CONNECTIONS_MAX or self._evict():
-                connection = _Connection(self._config, self._state, accepted)
+            if len(self._ordinary) < CONNECTIONS_MAX or _evict(self._ordinary):
+                connection = _Connection(self._config, self._state, accepted, self._admit_waiter)
+                self._ordinary.add(connection)
                 self._connections[connection] = asyncio.create_task(self._serve_connection(connection))
             else:
                 with accepted, contextlib.suppress(OSError):  # the client has disconnected, or sent nothing yet
@@ -236,15 +279,12 @@ class HttpListener:
         finally:
             self._loop.remove_reader(self._listening)
 
-    def _evict(self) -> bool:
-        """Ends the connection that has waited longest for its client; returns False if there is none to end."""
-        waiting = (connection for connection in self._connections if connection.is_waiting)
-        oldest = min(waiting, key=lambda connection: connection.idle_since, default=None)
-        if oldest is None or time.monotonic() - oldest.idle_since < EVICTION_SECONDS:
+    def _admit_waiter(self, connection: _Connection) -> bool:
+        """Makes a connection a waiter until it ends. Returns False if there is no room."""
+        is_full = len(self._connections) - len(self._ordinary) >= self._waiters_max
+        if connection in self._ordinary and is_full and not _evict(self._connections.keys() - self._ordinary):
             return False
-        # It stays in the table until it has ended, but must not be chosen twice.
-        oldest.idle_since = float("inf")
-        oldest.cut()
+        self._ordinary.discard(connection)
         return True
 
     async def _serve_connection(self, connection: _Connection) -> None:
@@ -264,6 +304,7 @@ class HttpListener:
                 accepted.close()
         finally:
             del self._connections[connection]
+            self._ordinary.discard(connection)
 
 
 # Requests are not logged, and clients must not be able to fill the log with invalid ones.
