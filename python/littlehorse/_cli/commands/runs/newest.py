@@ -5,7 +5,8 @@ from __future__ import annotations
 import argparse
 import math
 import sys
-from typing import Any
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from littlehorse._cli.access.connection import Connection, credentials
 from littlehorse._cli.commands.runs.filters import add_filters, add_span, search_request
@@ -24,10 +25,29 @@ from littlehorse._values.readers.durations import second_text
 from littlehorse._values.readers.timestamps import from_milliseconds
 from littlehorse.model import SearchWfRunRequest, WfRunIdList
 
-_PAGE_RUNS = 100
-"""Runs per call. Each comes with its variables and current steps."""
+if TYPE_CHECKING:
+    from littlehorse._web.dashboard.run_pages import RunPage
 
 _APPLICATION_EXCLUDES = "--application excludes a WORKFLOW and --failed-handlers."
+
+
+class _Listing(NamedTuple):
+    """What a list needs of each run."""
+
+    page_size: int
+    read: Callable[[RunPage], list[Any]]
+
+
+def _rows_of(page: RunPage) -> list[dict[str, Any]]:
+    from littlehorse.client.catalog.descriptions import key_and_values  # slow to import
+
+    searchable = {run_name(found.wf_run.id): key_and_values(found) for found in page.summaries}
+    return [row | {"searchable": searchable.get(row["id"], {})} for row in page.rows]
+
+
+_ROWS = _Listing(100, _rows_of)
+"""Each run comes with its variables and current steps."""
+_IDS = _Listing(1000, lambda page: [run_name(found.wf_run.id) for found in page.summaries])
 
 
 def add_count_arguments(parser: argparse.ArgumentParser) -> None:
@@ -61,8 +81,11 @@ def newest_runs(connection: Connection, arguments: argparse.Namespace) -> Comman
     if arguments.failed_handlers:
         return _failed_handlers(connection, search, arguments)
     search = with_title(search, arguments.title) if arguments.title else search
-    search = with_query(search, RunQuery(ignores_case=not arguments.exact, with_summaries=True))
-    rows, place = _fetch(connection, search, arguments.limit, arguments.before, not arguments.oldest_first)
+    only_ids = arguments.ids and arguments.output != "json"
+    search = with_query(search, RunQuery(ignores_case=not arguments.exact, with_summaries=True, without_rows=only_ids))
+    rows, place = _fetch(connection, search, arguments, _IDS if only_ids else _ROWS)
+    if only_ids:
+        return CommandResult(struct_of({}), [Sentences(rows)], next_page=_next_page(place, arguments))
     table = Table(["RUN", "STATUS", "STARTED", "WORKFLOW", "TITLE", "ERROR OR WAIT"], complete=["RUN"])
     content: list[dict[str, Any]] = []
     for row in rows:
@@ -77,8 +100,7 @@ def newest_runs(connection: Connection, arguments: argparse.Namespace) -> Comman
             | {name: _without_loss(part) for name, part in row["searchable"].items()}
         )
     message = struct_of({"runs": content, "before": place or None})
-    ids = Sentences([row["id"] for row in rows])
-    return CommandResult(message, [ids if arguments.ids else table], next_page=_next_page(place, arguments))
+    return CommandResult(message, [table], next_page=_next_page(place, arguments))
 
 
 def count_runs(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -149,15 +171,15 @@ def _failed_handlers(
 
 
 def _fetch(
-    connection: Connection, search: SearchWfRunRequest, most: int, place: str, newest_first: bool
+    connection: Connection, search: SearchWfRunRequest, arguments: argparse.Namespace, listing: _Listing
 ) -> tuple[list[Any], str]:
     """Returns rows of the dashboard's list, and the place after them."""
     from littlehorse._web.dashboard import ServerTarget
     from littlehorse._web.dashboard.response import RequestError
     from littlehorse._web.dashboard.run_pages import fetch_page
     from littlehorse._web.dashboard.server_client import ServerClient
-    from littlehorse.client.catalog.descriptions import key_and_values  # slow to import
 
+    most, place, newest_first = arguments.limit, arguments.before, not arguments.oldest_first
     settings = connection.settings
     secret = credentials(settings) if settings.is_tls else None
     client = ServerClient(ServerTarget(settings.address, credentials=secret, tenant=settings.tenant or ""))
@@ -165,10 +187,9 @@ def _fetch(
     lenient: set[str] = set()
     try:
         while True:
-            size = min(most - len(rows), _PAGE_RUNS)
+            size = min(most - len(rows), listing.page_size)
             page = fetch_page(client, search, size, place, newest_first=newest_first, with_limits=True)
-            searchable = {run_name(found.wf_run.id): key_and_values(found) for found in page.summaries}
-            rows += [row | {"searchable": searchable.get(row["id"], {})} for row in page.rows]
+            rows += listing.read(page)
             place = page.bookmark
             lenient.update(page.lenient_filters)
             if not place or len(rows) >= most:
