@@ -1,7 +1,7 @@
 # All tasks of this repository; `make` alone lists the main ones. Stamp files in .venv/ make repeated calls fast.
 SHELL := /bin/sh
 .DEFAULT_GOAL := help
-.PHONY: help help-all build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python downloads test-rust test-python test-wire test-durable test-sdk test-cli test-web test-server test-rust-slow test-bench advisories test-installed test-wheel test-packaging test-versions verify verify-macos image-test fix bench bench-cost check-cost check-sweep bench-goals bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds placement-seeds durable-seeds call-seeds repair-seeds edit-seeds kill-walk kill-soak limit-soak worker-soak ledger-soak cluster-soak cluster-flood growth-soak nemesis-soak backups docs pin status clean
+.PHONY: help help-all build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python downloads test-rust test-python test-wire test-durable test-sdk test-cli test-web test-server test-rust-slow test-bench advisories test-installed test-wheel test-packaging test-versions verify verify-macos image-test fix bench bench-cost check-cost check-sweep bench-features bench-goals bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds placement-seeds durable-seeds call-seeds repair-seeds edit-seeds kill-walk kill-soak limit-soak worker-soak ledger-soak cluster-soak cluster-flood growth-soak nemesis-soak backups docs pin status clean
 
 # Python stores its compiled code even if the environment disables that. Otherwise each test server compiles all of it.
 unexport PYTHONDONTWRITEBYTECODE
@@ -193,6 +193,9 @@ check-cost: release $(STAMPS)/load ## the same; fails if a count exceeds that of
 
 check-sweep: release ## the cost per unit of work at doubling sizes; fails on a jump (BENCH_ARGS="--only value,text")
 	$(PY) -m bench.sweep $(BENCH_ARGS)
+
+bench-features: release ## the same jobs through each interface, at two sizes (BENCH_ARGS="--only ids,rows")
+	$(PY) -m bench.features $(BENCH_ARGS)
 
 bench-goals: release $(STAMPS)/load ## tasks per second and the gap between tasks, beside their goals (BENCH_ARGS="--on one,cloud")
 	$(PY) -m bench.goals $(BENCH_ARGS)
