@@ -29,6 +29,12 @@ async def one_by_one():
         await asyncio.sleep(10)
 asyncio.create_task(one_by_one())
 await other()""",
+    "beside a gather of tasks": 'asyncio.create_task(slowly("a"))\nawait asyncio.gather(other(), other())',
+    "from each item": """
+async def onboard(item):
+    await other()
+    asyncio.create_task(slowly(item))
+await asyncio.gather(*(onboard(it) for it in "abc"))""",
     "from a helper": """
 async def finish():
     asyncio.create_task(slowly("a"))
@@ -49,6 +55,16 @@ async def paid():
     await receive("paid", bool)
 asyncio.create_task(slowly("a"))
 await paid()""",
+    "watchdog with a flag": """
+finished = False
+async def watch():
+    await asyncio.sleep(10)
+    if finished:
+        return
+    await send("a")
+asyncio.create_task(watch())
+await other()
+finished = True""",
     "heartbeat": "asyncio.create_task(beating())\nawait other()",
     "no sleep": 'asyncio.create_task(send("a"))',
     "sleep after the step": """

@@ -21,7 +21,7 @@ from littlehorse.durable.analysis.trees import children, last_name, walk
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.syntax.resolution import is_resolved, static_callee, static_value
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
-from littlehorse.durable.primitives import ask, ask_signed, emit, send_event
+from littlehorse.durable.primitives import ask, ask_signed, each, emit, send_event
 from littlehorse.durable.refusal import CompileError, Location
 
 _STARTERS = (asyncio.create_task, asyncio.ensure_future)
@@ -37,6 +37,8 @@ class _Summary:
     has_step: bool = False
     defers: bool = False
     """Whether a step follows a sleep. Neither counts inside a `while` loop, as in a heartbeat."""
+    is_disarmed: bool = False
+    """Whether it tests a flag, as a watchdog does to learn that it is no longer needed."""
     starts: frozenset[ast.Call] = frozenset()
     """The calls that start a branch which defers, and that no wait follows."""
 
@@ -47,6 +49,7 @@ class _Summary:
             sleeps=self.sleeps or other.sleeps,
             has_step=self.has_step or other.has_step,
             defers=self.defers or other.defers,
+            is_disarmed=self.is_disarmed or other.is_disarmed,
             starts=self.starts | other.starts,
         )
 
@@ -78,11 +81,31 @@ def _is_start(node: ast.AST) -> bool:
     return isinstance(node, ast.Call) and bool(node.args) and any(static_callee(node) is it for it in _STARTERS)
 
 
+def _element_of(calls: ast.expr) -> ast.expr:
+    """Returns the call in an argument such as `*(send(it) for it in items)`; any other argument as it is."""
+    match calls:
+        case ast.Starred(inner):
+            return _element_of(inner)
+        case ast.GeneratorExp(element) | ast.ListComp(element):
+            return element
+    return calls
+
+
+def _flags_in(nodes: Iterable[ast.AST]) -> Iterator[str]:
+    """Yields the targets to which some nodes assign True or False."""
+    for node in nodes:
+        match node:
+            case ast.Assign(targets, ast.Constant(bool())):
+                yield from map(ast.unparse, targets)
+
+
 class _Reader:
     def __init__(self, trees: Mapping[Unit, ast.AST]) -> None:
         self._globals = {id(unit.value): tree for unit, tree in trees.items()}
         self._nested: dict[str, list[ast.AST]] = {}
-        for node in (node for tree in trees.values() for node in walk(tree)[1:]):
+        nodes = [node for tree in trees.values() for node in walk(tree)[1:]]
+        self._flags = set(_flags_in(nodes))
+        for node in nodes:
             if isinstance(node, ast.AsyncFunctionDef):
                 self._nested.setdefault(node.name, []).append(node)
         self._summaries: dict[ast.AST, _Summary] = {}
@@ -92,6 +115,8 @@ class _Reader:
 
     def _read(self, node: ast.AST) -> _Summary:
         match node:
+            case ast.If(test, body, orelse) if self._tests_flag(test):
+                return replace(self._read_arm(body).beside(self._read_arm(orelse)), is_disarmed=True)
             case ast.If(test, body, orelse):
                 return self._read(test).then(self._read_arm(body).beside(self._read_arm(orelse)))
             case ast.Match(subject, cases):
@@ -101,8 +126,11 @@ class _Reader:
         match node:
             case ast.Await(operand):
                 return inner.then(self._read_awaited(operand))
-            case ast.Call(args=[operand, *_]) if _is_start(node) and self._read_awaited(operand).defers:
-                return replace(inner, starts=inner.starts | {node})
+            case ast.Call(args=[operand, *_]) if _is_start(node):
+                branch = self._read_awaited(operand)
+                return (
+                    replace(inner, starts=inner.starts | {node}) if branch.defers and not branch.is_disarmed else inner
+                )
             case ast.For():
                 return inner.then(inner)
             case ast.While():
@@ -110,6 +138,9 @@ class _Reader:
             case ast.AsyncFor() | ast.AsyncWith() | ast.comprehension(is_async=1) | ast.Attribute(attr="cancel"):
                 return inner.then(_WAIT)
         return inner
+
+    def _tests_flag(self, test: ast.expr) -> bool:
+        return any(last_name(it) in ("is_set", "done") or ast.unparse(it) in self._flags for it in walk(test))
 
     def _read_arm(self, statements: list[ast.stmt]) -> _Summary:
         summary = self.read_all(statements)
@@ -123,6 +154,8 @@ class _Reader:
                 value = static_value(callee)
             case _:
                 return _WAIT
+        if value is asyncio.gather or value is each:
+            return functools.reduce(_Summary.beside, map(self._read_awaited, map(_element_of, arguments)), _Summary())
         if value is asyncio.sleep:
             return _Summary(waits=True, sleeps=not (arguments and static_value(arguments[0]) == 0))
         if isinstance(value, TaskDefinition) or value is emit or value is send_event:
