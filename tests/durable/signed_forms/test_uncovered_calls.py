@@ -64,9 +64,16 @@ async def remitted_after_timeout(is_escalated: bool) -> None:
     await remit("DE1", 100)
 
 
+@workflow
+async def remitted_despite_rejection(iban: str, euros: int) -> None:
+    await ask_signed(Approval, group="b", shows=["iban", "euros"])
+    await sign(iban, euros)
+    await remit(iban, euros)
+
+
 @pytest.fixture(scope="module")
 def client(lh_server_of_session: Server) -> Iterator[Client]:
-    workflows = remitted_meanwhile, tenfold, remitted_independently, remitted_after_timeout
+    workflows = remitted_meanwhile, tenfold, remitted_independently, remitted_after_timeout, remitted_despite_rejection
     with served(lh_server_of_session, *workflows, remit) as client:
         yield client
 
@@ -160,3 +167,45 @@ def test_swapped_arguments_get_no_positive_verdict(arguments: dict[str, Any], ve
     [found] = verdicts(("Ann", {"transfer": {"source": "DE1", "target": "DE2"}}), ("pay", arguments))
     assert found["later_calls_verdict"] == verdict
     assert ("Passed under the name of another value" in found["later_calls_summary"]) == (verdict == "inconclusive")
+
+
+def test_a_payment_after_each_of_two_signers_gets_no_positive_verdict() -> None:
+    """06/E-8126."""
+    for verdict in verdicts(("Ann", A), ("pay", A), ("Bob", A), ("pay", A)):
+        assert verdict["later_calls_verdict"] == "inconclusive"
+        assert "Called more often than any one person has signed: pay." in verdict["later_calls_summary"]
+
+
+@pytest.mark.parametrize("rejected_ms", [10, 30])
+@pytest.mark.parametrize(
+    ("rejected", "verdict"),
+    [
+        (A, "inconclusive"),
+        (A | {"budget": 5000}, "inconclusive"),
+        (A | {"euros": 5000}, "only_seen_values"),
+        (B, "only_seen_values"),
+    ],
+)
+def test_a_payment_that_somebody_else_has_rejected(rejected_ms: int, rejected: dict[str, Any], verdict: str) -> None:
+    """06/E-8126."""
+    signatures = [SeenValues(20, "yes", "Ann", A), SeenValues(rejected_ms, "no", "Bob", None, rejected=rejected)]
+    found, _ = compare(signatures, CaseCalls([RecordedCall(40, "run", "pay", A, False)]))
+    assert found["later_calls_verdict"] == verdict
+    assert ("values that were rejected: pay, by Bob." in found["later_calls_summary"]) == (verdict == "inconclusive")
+
+
+def test_a_signer_may_change_their_mind() -> None:
+    """06/E-8126."""
+    signatures = [SeenValues(10, "no", "Ann", None, rejected=A), SeenValues(20, "yes", "Ann", A)]
+    _, found = compare(signatures, CaseCalls([RecordedCall(40, "run", "pay", A, False)]))
+    assert found["later_calls_verdict"] == "only_seen_values"
+
+
+def test_the_export_knows_what_was_rejected(client: Client) -> None:
+    """06/E-8126."""
+    run = client.start(remitted_despite_rejection, "DE1", 100)
+    open_form(run, "b").complete("bob", Approval(False))
+    open_form(run, "a").complete("ann", Approval(True))
+    run.result(timeout=DEADLINE_SECONDS)
+    [signature] = (it for it in exported(run.id) if it["signer"] == "ann")
+    assert "values that were rejected: remit, by bob." in signature["later_calls_summary"]

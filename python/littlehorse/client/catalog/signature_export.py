@@ -182,7 +182,7 @@ def _seen(entry: StoredEntry) -> SeenValues:
     if signature["is_refused"]:
         return seen._replace(reason="This answer was refused, so it covers no call.")
     if denied := next((name for name, it in answer.items() if it is False and DECISION.fullmatch(name)), None):
-        return seen._replace(reason=f"This answer has {denied} = false, so it covers no call.")
+        return seen._replace(reason=f"This answer has {denied} = false, so it covers no call.", rejected=shown)
     values = {**shown, ANSWER: answer, SIGNER: signer}
     return seen._replace(values=values, replaced_prefill=signature["replaced_prefill"])
 

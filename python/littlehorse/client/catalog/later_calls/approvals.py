@@ -50,6 +50,10 @@ class Approval:
         self._names = {(kind_of(it.key), it.name) for it in self._offered}
         self.rivals: list[tuple[str, list[Leaf]]] = []
         """The name of a call, and the leaves of a place from which it has got nothing."""
+        self.repeated_calls: dict[str, None] = {}
+        """The names of the calls that have got its values more often than any one person has seen them."""
+        self.opposed_calls: dict[str, None] = {}
+        """Names the calls with its values that somebody has rejected."""
         kept = {(it.path, it.key) for it in leaves}
         self.replaced = [it for it in leaves_of({ANSWER: replaced_prefill}) if (it.path, it.key) not in kept]
         """What the form had in the parts of its fields that the signer has changed."""
@@ -93,6 +97,11 @@ class Approval:
 def is_entered(path: str) -> bool:
     """Returns whether a path is in the answer."""
     return path.startswith(f"{ANSWER}.")
+
+
+def is_shown(path: str) -> bool:
+    """Returns whether a path is in a shown value."""
+    return path != SIGNER and not is_entered(path)
 
 
 def _is_act_of_signing(leaf: Leaf) -> bool:

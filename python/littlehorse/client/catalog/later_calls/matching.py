@@ -6,7 +6,7 @@ account of one invoice and the amount of another would pass.
 
 from __future__ import annotations
 
-from collections import defaultdict, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple
@@ -40,6 +40,12 @@ class _Uses:
     latest: Approval | None = None
     unused: dict[str, deque[Approval]] = field(default_factory=dict)
     """By signer. A signature is there as often as it has shown the item."""
+    views: Counter[str] = field(default_factory=Counter)
+    """How often each signer has seen the item."""
+    calls: int = 0
+    """Number of those that have not failed."""
+    spent: list[Approval] = field(default_factory=list)
+    """The signatures that have covered these calls, and do not know yet that there are too many."""
 
 
 class Matcher:
@@ -86,6 +92,12 @@ class Matcher:
             uses.unused[approval.signer].popleft()
             if not uses.unused[approval.signer]:
                 del uses.unused[approval.signer]
+        if signed_by and not has_failed:
+            uses.calls += 1
+            uses.spent += signed_by
+            if uses.calls > max(uses.views.values()):  # as for a payment inside the loop over the approvers
+                while uses.spent:
+                    uses.spent.pop().repeated_calls[target[0]] = None
         approvals = signed_by or (uses.latest,)
         concerned = tuple(dict.fromkeys([*approvals, *new]))
         status: Status = "seen" if signed_by else "repeated"
@@ -101,6 +113,7 @@ class Matcher:
         for approval in candidates[uses.searched :]:
             if count := approval.count(item.leaves, keys):
                 uses.unused.setdefault(approval.signer, deque()).extend([approval] * count)
+                uses.views[approval.signer] += count
                 uses.latest = approval
                 approval.targets.add(target)
                 new.append(approval)

@@ -61,7 +61,7 @@ class Gap(NamedTuple):
 class UnansweredForm(NamedTuple):
     """A form that is open, has timed out or was cancelled."""
 
-    name: str
+    id: str
     opened_ms: int
     closed_ms: float
 
@@ -223,7 +223,8 @@ def _unanswered_forms(nodes: list[NodeRun]) -> Iterator[UnansweredForm]:
     for node in nodes:
         if node.HasField("user_task") and node.status != COMPLETED:
             closed_ms = node.end_time.ToMilliseconds() if node.HasField("end_time") else math.inf
-            yield UnansweredForm(node_title(node.node_name), node.arrival_time.ToMilliseconds(), closed_ms)
+            id = f"{run_name(node.id.wf_run_id)}/{node.user_task.user_task_run_id.user_task_guid}"
+            yield UnansweredForm(id, node.arrival_time.ToMilliseconds(), closed_ms)
 
 
 def _has_continued(run: WfRun) -> bool:

@@ -18,6 +18,7 @@ from littlehorse.client.catalog.later_calls.approvals import Approval, Target
 from littlehorse.client.catalog.later_calls.matching import Finding, Matcher, Status
 from littlehorse.client.catalog.later_calls.parts import is_number, shortened
 from littlehorse.client.catalog.later_calls.reading import CaseCalls, Gap, RecordedCall, UnansweredForm
+from littlehorse.client.catalog.later_calls.rejections import Rejections
 from littlehorse.client.catalog.later_calls.sentences import (
     Example,
     argument_text,
@@ -80,6 +81,8 @@ class SeenValues(NamedTuple):
     run: str = ""
     opened_ms: int | None = None
     """When its form opened; None if that is no longer stored."""
+    rejected: dict[str, object] | None = None
+    """The shown values, if the answer is a rejection."""
 
     @property
     def since_ms(self) -> int:
@@ -152,7 +155,7 @@ class _Rest:
 def compare(signatures: Sequence[SeenValues], case: CaseCalls) -> list[Verdict]:
     """Returns a verdict for each signature."""
     gaps = [*case.gaps, Gap(case.start_ms - 1, "the run has been deleted")]
-    gap, matcher = max(gaps, key=lambda it: it.until_ms), Matcher()
+    gap, matcher, rejections = max(gaps, key=lambda it: it.until_ms), Matcher(), Rejections()
     listed: list[list[ComparedCall]] = [[] for _ in signatures]
     approvals = [
         None if it.values is None else Approval(it.form, it.signer, it.values, it.replaced_prefill or {})
@@ -169,9 +172,7 @@ def compare(signatures: Sequence[SeenValues], case: CaseCalls) -> list[Verdict]:
         if is_call:
             call = case.calls[number]
             found = list(matcher.match(call.name, call.arguments or {}, call.has_failed))
-            keys = {it.leaf.key for it in found}
-            for concerned in {approval for it in found for approval in it.concerns}:
-                concerned.note_rivals(call.name, keys)
+            _note_doubts(call, found, rejections)
             own, left = findings[number] = _split(found, seen_below.get(call.child, {}))
             latest.append(_listed(call, own + left))
             named.append((call, call_text(call, found)))
@@ -179,6 +180,8 @@ def compare(signatures: Sequence[SeenValues], case: CaseCalls) -> list[Verdict]:
             latest = listed[number] if signatures[number].lists_calls else latest
             if approval := approvals[number]:
                 matcher.add(approval)
+            elif rejected := signatures[number].rejected:
+                rejections.add(signatures[number].signer, rejected)
     rest, verdicts = _Rest(), {}
     bypassed = [it for it in case.unanswered if named and it.opened_ms <= named[-1][0].time_ms]
     bypassed.sort(key=lambda it: it.closed_ms, reverse=True)
@@ -195,6 +198,15 @@ def compare(signatures: Sequence[SeenValues], case: CaseCalls) -> list[Verdict]:
     return [verdicts[number] for number in range(len(signatures))]
 
 
+def _note_doubts(call: RecordedCall, findings: list[Finding], rejections: Rejections) -> None:
+    """Tells the signatures that a call concerns what speaks against it."""
+    keys, opponent = {it.leaf.key for it in findings}, rejections.opponent_of(findings)
+    for approval in {approval for it in findings for approval in it.concerns}:
+        approval.note_rivals(call.name, keys)
+        if opponent is not None:
+            approval.opposed_calls[f"{call.name}, by {opponent}"] = None
+
+
 def _calls_while_open(seen: SeenValues, named: list[tuple[RecordedCall, str]]) -> Iterator[str]:
     """Names the calls from the opening of a form until its signature. `named` has all calls, ordered by time."""
     first, end = (bisect_left(named, ms, key=lambda it: it[0].time_ms) for ms in (seen.since_ms, seen.time_ms))
@@ -207,7 +219,7 @@ def _calls_while_open(seen: SeenValues, named: list[tuple[RecordedCall, str]]) -
 
 def _forms_after(seen: SeenValues, forms: list[UnansweredForm]) -> Iterator[str]:
     """Names the forms that were open after a signature. The one that was closed last comes first in `forms`."""
-    return (it.name for it in takewhile(lambda it: it.closed_ms > seen.time_ms, forms))
+    return (it.id for it in takewhile(lambda it: it.closed_ms > seen.time_ms, forms))
 
 
 def _seen_below(
@@ -266,7 +278,7 @@ def _verdict(rest: _Rest, own: Approval | None, missing: str, reasons: list[str]
         facts = sentence("Seen in this form", _own_arguments(rest, own))
         omissions = sentence("No later call has got", map(value_text, unused or ()))
         (doubts if own.has_unused_rival(rest.passed) else facts).extend(omissions)
-        doubts += _choices(rest, own, {it.place for it in unused or ()})
+        doubts += _doubts_about_use(rest, own, {it.place for it in unused or ()})
     (doubts if rest.has_equal_empty_calls else facts).extend(sentence("Equal calls", rest.equal_calls.values()))
     outcome: Outcome = "different" if differences else "mixed" if mixed else "inconclusive"
     if not (differences or mixed or doubts):
@@ -303,12 +315,14 @@ def _as_seen_in(own: Approval, examples: Iterable[Example]) -> Iterable[str]:
     return dict.fromkeys(map(argument_text, named))
 
 
-def _choices(rest: _Rest, own: Approval, unused_places: set[str]) -> list[str]:
-    """Returns the sentences about values of a signature that a call may have taken in place of others (06/E-8129)."""
+def _doubts_about_use(rest: _Rest, own: Approval, unused_places: set[str]) -> list[str]:
+    """Returns the doubts about the calls that have got values of a signature (06/E-8126, E-8129)."""
     rivals = (rival_text(call, leaves) for call, leaves in own.rivals if leaves[0].place not in unused_places)
     replaced = (prefill_text(it) for it in own.replaced if it.key in rest.passed)
     misnamed = (it for it in reversed(rest.by_approval[own]) if own.is_misnamed(it[1].leaf))
     return [
+        *sentence("Called with values that were rejected", own.opposed_calls),
+        *sentence("Called more often than any one person has signed", own.repeated_calls),
         *sentence("Passed under the name of another value", _as_seen_in(own, misnamed)),
         *sentence("Called with another value of the same kind", rivals),
         *sentence("A call has got a prefill that the signer had replaced", replaced),
