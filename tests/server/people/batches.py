@@ -102,6 +102,12 @@ async def with_tickets(users: list[str], euros: int) -> None:
 
 
 @workflow
+async def with_shown_tickets(users: list[str], supplier: str, amounts: list[float]) -> None:
+    for ticket_id, (user, euros) in enumerate(zip(users, amounts, strict=True)):  # noqa: B007 - shown
+        await ask_signed(Approval, user=user, shows=("supplier", "euros", "ticket_id"))
+
+
+@workflow
 async def with_matter_as_text(users: list[str]) -> None:
     for user, matter in zip(users, [7, "7"], strict=True):  # noqa: B007 - shown
         await ask_signed(Approval, user=user, shows="matter")
@@ -185,4 +191,4 @@ async def item_twice(users: list[str], items: list[dict[str, Any]], is_copied: b
 
 
 ALL = [in_child, at_once, in_loop, in_two_loops, in_secret, with_masked_amount, with_masked_number, partly_secret]
-ALL += [with_tickets, with_matter_as_text, by_item, by_name, item_twice]
+ALL += [with_tickets, with_shown_tickets, with_matter_as_text, by_item, by_name, item_twice]

@@ -177,6 +177,8 @@ def test_forms_that_show_the_same_are_one_matter(accounting: Bank) -> None:
     ann, bob = accounting.sign_in("ann"), accounting.sign_in("bob")
     accounting.leave(ann, bob)
     assert not signs_the_last(accounting, bob, [bob], batches.with_tickets, [bob, ann], 900)
+    assert not signs_the_last(accounting, bob, [bob], batches.with_shown_tickets, [bob, ann], "Acme", [9.5, 9.5])
+    assert signs_the_last(accounting, bob, [bob], batches.with_shown_tickets, [bob, ann], "Acme", [9.5, 8.5])
     assert not signs_the_last(accounting, bob, [bob], batches.with_matter_as_text, [bob, ann])
 
 

@@ -19,7 +19,14 @@ from littlehorse._values.notes.messages import data_of_message
 from littlehorse._values.notes.secrets import STARS, has_secret_notes, without_secrets
 from littlehorse.durable.activation.signed_values.batch_items import fields_of, place_in_batch
 from littlehorse.durable.activation.signed_values.bindings import digest_of
-from littlehorse.durable.activation.signed_values.identifiers import Path, Rank, describes_item, mentions_in, rank_of
+from littlehorse.durable.activation.signed_values.identifiers import (
+    Path,
+    Rank,
+    describes_item,
+    is_circumstance,
+    mentions_in,
+    rank_of,
+)
 from littlehorse.durable.activation.signed_values.watcher import Watcher
 from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.scope import scope
@@ -71,6 +78,10 @@ def matter_of(
     if shows and rank >= Rank.OTHER and all(it.rank is not rank for it in _identifiers((), parts)):
         content = list(shown.items())
         values[(digest_of(content),)] = content
+    # Nor can a shown one, if the forms agree in everything else, including whom they concern.
+    elif shows and rank is Rank.OTHER and any(it.rank is Rank.PARTY for it in visible):
+        rest = [reader.without_ids(path, data) for path, data in shown.items()]
+        values[(digest_of(rest),)] = rest
     return _digests(values)
 
 
@@ -167,6 +178,12 @@ class _Reader:
         if not any(self._is_assignee(fields.get(name)) for name in _NAME_FIELDS):
             for name, field in fields.items():
                 yield from self.parts((*path, name), field)
+
+    def without_ids(self, path: Path, data: object) -> object:
+        """Returns shown data with None in place of the ids, and of what says who signs at which step."""
+        if isinstance(data, dict):
+            return {name: self.without_ids((*path, name), part) for name, part in data.items()}
+        return None if rank_of(path, data) is Rank.OTHER or is_circumstance(path) or self._is_assignee(data) else data
 
     def _is_assignee(self, value: object) -> bool:
         return type(value) is str and value.casefold() in self._assignees
