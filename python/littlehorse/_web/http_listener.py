@@ -49,6 +49,9 @@ HEAD_BYTES_MAX = 64 << 10
 IDLE_SECONDS = 75
 # If all connections are taken, one that has waited this long for its client makes room for a new one.
 EVICTION_SECONDS = 1.0
+# Time for the callers of a burst to get their responses or become waiters, before further ones are refused.
+BURST_SECONDS = 3.0
+BURST_POLL_SECONDS = 0.01
 # On Linux, a connection ends if its client accepts no byte of a response for this long.
 STALLED_SECONDS = 30
 # Time that responses get when the listener is closed.
@@ -196,6 +199,7 @@ class HttpListener:
         self._connections: dict[_Connection, asyncio.Task[None]] = {}
         self._ordinary: set[_Connection] = set()
         """Those of the connections that are not waiters."""
+        self._room_found_at = 0.0
         self._waiters_max = _room_for_waiters()
         self._closing = asyncio.Event()
         self._loop = asyncio.SelectorEventLoop()  # the default loop of Windows has no `add_reader`
@@ -257,7 +261,7 @@ class HttpListener:
                 await asyncio.sleep(PAUSE_SECONDS)
                 continue
             accepted.setblocking(False)
-            if len(self._ordinary) < CONNECTIONS_MAX or _evict(self._ordinary):
+            if await self._find_room():
                 connection = _Connection(self._config, self._state, accepted, self._admit_waiter)
                 self._ordinary.add(connection)
                 self._connections[connection] = asyncio.create_task(self._serve_connection(connection))
@@ -269,6 +273,15 @@ class HttpListener:
                         accepted.recv(HEAD_BYTES_MAX)
             # A flood of connections must not delay the responses.
             await asyncio.sleep(0)
+
+    async def _find_room(self) -> bool:
+        """Returns whether one more connection fits. A burst waits, but after a time without room, none does."""
+        while len(self._ordinary) >= CONNECTIONS_MAX and not _evict(self._ordinary):
+            if time.monotonic() - self._room_found_at > BURST_SECONDS:
+                return False
+            await asyncio.sleep(BURST_POLL_SECONDS)
+        self._room_found_at = time.monotonic()
+        return True
 
     async def _wait_for_client(self) -> None:
         """Waits without accepting, because a cancelled `sock_accept` loses the socket that it has just accepted."""

@@ -40,13 +40,13 @@ def test_more_callers_wait_than_other_requests_may_be_in_progress(
     shop: ServerProcess, get: Get, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(http_listener, "CONNECTIONS_MAX", 8)
+    monkeypatch.setattr(http_listener, "BURST_SECONDS", DEADLINE_SECONDS)
+    monkeypatch.setattr(http_listener, "EVICTION_SECONDS", 3600)
     monkeypatch.setattr(guard, "REQUESTS_MAX", 8)
     with serving(shop.address) as api:
-        run, waiters = start_invoice(api, "crowd"), []
-        for _ in range(40):
-            waiters.append(get(api, f"/runs/{run}?wait=55"))
-            with get(api, f"/runs/{run}") as newcomer:
-                assert response_on(newcomer)[0] == 200
+        run = start_invoice(api, "crowd")
+        waiters = [get(api, f"/runs/{run}?wait=55") for _ in range(40)]
+        assert response_on(get(api, f"/runs/{run}"))[0] == 200
         ok(api.post("/events/paid", json={"key": "crowd", "content": 9}), 201)
         assert [json.loads(response_on(it)[1])["result"] for it in waiters] == [9] * 40
 
@@ -60,7 +60,7 @@ def test_a_wait_without_room_is_refused_before_its_start(
     with serving(shop.address) as api:
         run = start_invoice(api, "first")
         waiter = get(api, f"/runs/{run}?wait=55")
-        ok(api.get(f"/runs/{run}"))
+        assert response_on(get(api, f"/runs/{run}"))[0] == 200  # it was accepted after the waiter
         start = partial(api.post, "/workflows/invoice/runs?wait=0", json={"reference": "second"}, headers=KEY)
         assert "Too many requests are waiting" in problem(start(), 503)
         ok(api.post("/events/paid", json={"key": "first", "content": 9}), 201)
