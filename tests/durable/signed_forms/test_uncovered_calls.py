@@ -191,7 +191,9 @@ def test_a_payment_that_somebody_else_has_rejected(rejected_ms: int, rejected: d
     signatures = [SeenValues(20, "yes", "Ann", A), SeenValues(rejected_ms, "no", "Bob", None, rejected=rejected)]
     found, _ = compare(signatures, CaseCalls([RecordedCall(40, "run", "pay", A, False)]))
     assert found["later_calls_verdict"] == verdict
-    assert ("values that were rejected: pay, by Bob." in found["later_calls_summary"]) == (verdict == "inconclusive")
+    assert ("rejection: pay, whose values Bob has rejected." in found["later_calls_summary"]) == (
+        verdict == "inconclusive"
+    )
 
 
 def test_a_signer_may_change_their_mind() -> None:
@@ -208,4 +210,4 @@ def test_the_export_knows_what_was_rejected(client: Client) -> None:
     open_form(run, "a").complete("ann", Approval(True))
     run.result(timeout=DEADLINE_SECONDS)
     [signature] = (it for it in exported(run.id) if it["signer"] == "ann")
-    assert "values that were rejected: remit, by bob." in signature["later_calls_summary"]
+    assert "rejection: remit, whose values bob has rejected." in signature["later_calls_summary"]

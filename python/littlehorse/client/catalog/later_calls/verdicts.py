@@ -204,7 +204,7 @@ def _note_doubts(call: RecordedCall, findings: list[Finding], rejections: Reject
     for approval in {approval for it in findings for approval in it.concerns}:
         approval.note_rivals(call.name, keys)
         if opponent is not None:
-            approval.opposed_calls[f"{call.name}, by {opponent}"] = None
+            approval.opposed_calls[f"{call.name}, whose values {opponent} has rejected"] = None
 
 
 def _calls_while_open(seen: SeenValues, named: list[tuple[RecordedCall, str]]) -> Iterator[str]:
@@ -321,7 +321,7 @@ def _doubts_about_use(rest: _Rest, own: Approval, unused_places: set[str]) -> li
     replaced = (prefill_text(it) for it in own.replaced if it.key in rest.passed)
     misnamed = (it for it in reversed(rest.by_approval[own]) if own.is_misnamed(it[1].leaf))
     return [
-        *sentence("Called with values that were rejected", own.opposed_calls),
+        *sentence("Called despite a rejection", own.opposed_calls),
         *sentence("Called more often than any one person has signed", own.repeated_calls),
         *sentence("Passed under the name of another value", _as_seen_in(own, misnamed)),
         *sentence("Called with another value of the same kind", rivals),
