@@ -81,8 +81,11 @@ def test_a_shared_limit_counts_the_open_runs_of_all_its_workflows(company: Compa
         company.release(app=tasks("workflow", a=options, b=options).replace("...", 'await receive("go")')).deploy()
         client.start("a")
         client.start("b")
-    (use,) = call("ListLimitUse", admin.ListLimitUseRequest()).uses
-    assert (use.running, use.waiting) == (2, 2)
+
+    def counts() -> list[tuple[int, int]]:
+        return [(use.running, use.waiting) for use in call("ListLimitUse", admin.ListLimitUseRequest()).uses]
+
+    eventually(lambda: counts() == [(2, 2)], "the requests for permits have reached the shard of the limit")
 
 
 def test_workers_without_a_deployment_share_a_limit(company: Company, call: Call) -> None:

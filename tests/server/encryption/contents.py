@@ -26,18 +26,20 @@ def contents_of(folder: Path) -> bytes:
     # The server's reserve is 48 MiB of random bytes, and a segment of the log ends in up to 16 MiB of zeros.
     files = (path for path in folder.rglob("*") if path.is_file() and path.name != RESERVE)
     stored = [path.read_bytes().rstrip(b"\0") for path in files]
-    stored += (entry for current in folder.rglob("CURRENT") for entry in _entries_of(current.parent))
+    stored += (key + value for key, value in entries_in(folder))
     return b"".join([*stored, *(stream for content in stored for stream in _streams_in(content))])
 
 
-def _entries_of(store: Path) -> Iterator[bytes]:
-    """Yields the keys and values of a store, unless its files are encrypted as a whole."""
-    if (store / "CURRENT").read_bytes().startswith(b"MANIFEST"):
-        with tempfile.TemporaryDirectory() as scratch:
-            copy = shutil.copytree(store, Path(scratch, "store"))
-            with contextlib.closing(Rdict(str(copy), Options(raw_mode=True))) as rocks:
-                entries = [key + value for key, value in rocks.items()]
-        yield from entries
+def entries_in(folder: Path) -> list[tuple[bytes, bytes]]:
+    """Returns the keys and values of the stores in a folder, unless their files are encrypted as a whole."""
+    entries = []
+    for current in folder.rglob("CURRENT"):
+        if current.read_bytes().startswith(b"MANIFEST"):
+            with tempfile.TemporaryDirectory() as scratch:
+                copy = shutil.copytree(current.parent, Path(scratch, "store"))
+                with contextlib.closing(Rdict(str(copy), Options(raw_mode=True))) as rocks:
+                    entries += rocks.items()
+    return entries
 
 
 def _streams_in(content: bytes) -> Iterator[bytes]:

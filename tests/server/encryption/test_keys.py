@@ -14,6 +14,7 @@ from tests.faults.backups import lh, run_lh
 from tests.faults.disks import contains
 from tests.server.archive.ledger import SECONDS, Ledger, Servers
 from tests.server.archive.moments import archived_until
+from tests.server.encryption.contents import entries_in
 from tests.server.encryption.keys import Key, encrypted
 from tests.support.driver import ServerProcess, eventually
 
@@ -81,15 +82,19 @@ def test_a_rotation_rewrites_no_data(servers: Servers, ledger: Ledger, give: Giv
     give(old)
     server = shop(servers, ledger, old)
     run_lh("backups", "create", folder / "old", address=server.address)
-    tables = digests(server.data_dir, "*.sst")
+    # RocksDB may merge its tables at any time, but a value that is encrypted again gets another nonce.
+    server.terminate()
+    ciphertexts = {entry for entry in entries_in(server.data_dir) if ANN.encode() in entry[0] and entry[1]}
+    server.start()
+    ledger.connect(server)
     give(new)
     eventually(lambda: f"lacks key {old.id}" in lh("encryption", address=server.address).stdout, "it refuses", SECONDS)
     give(new, old)
     encrypted(server.address, new)
-    assert tables
-    assert tables.items() <= digests(server.data_dir, "*.sst").items()
     ledger.start(BOB)
     server.kill()
+    assert ciphertexts
+    assert ciphertexts <= set(entries_in(server.data_dir))
     give(new)
     run_lh("backups", "create", "--data-dir", server.data_dir, folder / "new")
     assert not contains(folder / "new", [ANN, BOB])

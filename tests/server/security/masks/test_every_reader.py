@@ -163,6 +163,7 @@ def some_of_each_rpc(requests: list[Request]) -> list[Request]:
     [(range(len(SOURCES)), False), pytest.param(FURTHER_SEEDS, True, marks=pytest.mark.slow)],
     ids=["some", "further"],
 )
+@pytest.mark.timeout(900)  # its thousands of requests take four minutes on a busy machine
 def test_no_reader_finds_a_marker(
     seeds: range,
     is_thorough: bool,
