@@ -186,7 +186,7 @@ def test_a_payment_after_each_of_two_signers_gets_no_positive_verdict() -> None:
         (B, "only_seen_values"),
     ],
 )
-def test_a_payment_that_somebody_else_has_rejected(rejected_ms: int, rejected: dict[str, Any], verdict: str) -> None:
+def test_a_payment_that_another_person_has_rejected(rejected_ms: int, rejected: dict[str, Any], verdict: str) -> None:
     """06/E-8126."""
     signatures = [SeenValues(20, "yes", "Ann", A), SeenValues(rejected_ms, "no", "Bob", None, rejected=rejected)]
     found, _ = compare(signatures, CaseCalls([RecordedCall(40, "run", "pay", A, False)]))

@@ -34,8 +34,9 @@ def place_in_batch(shown: Sequence[object], frames: Iterable[Frame | None]) -> B
     variables = dict(_variables(frames))
     fields = {(*path, name): it for path, value in variables.items() for name, it in fields_of(value).items()}
     items = {id(it): it for it in (*shown, *variables.values()) if _is_all_of(it, shown)}.values()
-    for path, batch in (variables | fields).items():
-        for item in items if isinstance(batch, list | tuple) else ():
+    batches = {path: it for path, it in (variables | fields).items() if isinstance(it, list | tuple)}
+    for path, batch in batches.items():
+        for item in items:
             for position, other in enumerate(batch):
                 if _is_same(item, other):
                     return BatchPlace(path, len(batch), position)
