@@ -48,6 +48,8 @@ class StoredQueue:
         names = [name for _, name in subjects_of(limit)] if self.has_workers() else [self.name]
         if limit.HasField("running") and any(self._first_of(name, TASK_RUNNING) for name in names):
             return True
+        if not limit.period_ms:
+            return False
         # A limit of starts lets tasks wait for a whole period, although workers are idle. The sums are by minute.
         now = self.services.clock_ms()
         sums = task_sums(self.services, self.tenant, names, now - limit.period_ms - MINUTE_MS, now)

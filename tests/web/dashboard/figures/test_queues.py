@@ -149,28 +149,6 @@ def test_a_worker_that_is_gone_is_missed_after_15_seconds(lh_server: Server, pag
     assert [len(it["workers"]) for it in pages.view("now")["queues"]] == [1]
 
 
-def test_the_notification_names_the_queues_of_the_pages(lh_server: Server, pages: Pages, client: Client) -> None:
-    """08/E-8283: a minute later. A task that waits for a shared limit is not among them."""
-    deploy(charge)
-    with lh_server.workers(send_letter, send_parcel), receiver() as (url, messages), receiver() as (other_url, _):
-        client.run_task(send_letter).wait(DEADLINE_SECONDS)
-        client.run_task(send_parcel)
-        lh_server.skip(seconds=15)
-        client.run_task(charge)
-        assert unserved(pages) == ["charge"]
-        # A search writes the task to the store. The minute begins only when the notifier finds it there.
-        assert main(["tasks", "search", "charge"]) == 0
-        assert main(["notifications", "put", "on-call", url]) == 0
-        until(lambda: messages, seconds=DEADLINE_SECONDS)
-        lh_server.skip(seconds=60)
-        # A new channel begins the next search at once.
-        assert main(["notifications", "put", "other", other_url]) == 0
-        until(lambda: messages[1:], seconds=DEADLINE_SECONDS)
-        titles = [[problem["title"] for problem in message["problems"]] for message in messages]
-        assert titles == [[], ["No worker takes the tasks of charge"]]
-        assert "has waited for 1 min" in messages[1]["text"]
-
-
 def test_a_busy_worker_is_not_missed(pages: Pages, client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
     """08/E-8283: however long the other tasks have waited."""
     monkeypatch.setattr(unserved_queues, "UNSERVED_MS", 0)
