@@ -159,7 +159,8 @@ def test_a_wf_spec_is_deployed_from_json(shop: Lh) -> None:
 
 def test_runs_are_listed_newest_first(shop: Lh, monkeypatch: pytest.MonkeyPatch) -> None:
     """With title, error and wait, in the table and in JSON, at once after their start, and over several pages."""
-    monkeypatch.setattr(newest, "_PAGE_RUNS", 1)
+    monkeypatch.setattr(newest, "_ROWS", newest._ROWS._replace(page_size=1))
+    monkeypatch.setattr(newest, "_IDS", newest._IDS._replace(page_size=1))
     start_parcels(shop, a=1, b=-1, c=500)
     listed = json.loads(shop("runs list -o json").out)
     assert [(run["id"], run["status"]) for run in listed["runs"]] == [
