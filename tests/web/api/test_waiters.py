@@ -58,13 +58,13 @@ def test_a_wait_without_room_is_refused_before_its_start(
     monkeypatch.setattr(http_listener, "WAITERS_MAX", 1)
     monkeypatch.setattr(http_listener, "EVICTION_SECONDS", 0)
     with serving(shop.address) as api:
-        run = start_invoice(api, "first")
+        run = start_invoice(api, "only waiter")
         waiter = get(api, f"/runs/{run}?wait=55")
         assert response_on(get(api, f"/runs/{run}"))[0] == 200  # it was accepted after the waiter
-        start = partial(api.post, "/workflows/invoice/runs?wait=0", json={"reference": "second"}, headers=KEY)
+        start = partial(api.post, "/workflows/invoice/runs?wait=0", json={"reference": "refused waiter"}, headers=KEY)
         assert "Too many requests are waiting" in problem(start(), 503)
-        ok(api.post("/events/paid", json={"key": "first", "content": 9}), 201)
-        assert response_on(waiter)[0] == 200
+        ok(api.post("/events/paid", json={"key": "only waiter", "content": 9}), 201)
+        assert json.loads(response_on(waiter)[1])["result"] == 9
         ok(start(), 201)
         assert is_closed(waiter)
 
