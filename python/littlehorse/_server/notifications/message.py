@@ -35,7 +35,7 @@ class Message:
     is_trial: bool = False
     # Topic and key of problems that have ended, for PagerDuty. Such a message has no other contents.
     resolved: Sequence[tuple[str, str]] = ()
-    # The user or group of a message about forms and cases, and the address to which a program shall pass it on.
+    # The user or group of a message about forms and cases, and the address to which a program should pass it on.
     recipient: str = ""
     address: str = ""
     # Number of further subjects, which have no paragraph in `described`.
