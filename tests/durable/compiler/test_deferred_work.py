@@ -1,5 +1,6 @@
 """A deployment refuses a branch whose step the return would cancel (03/E-7509)."""
 
+import re
 from pathlib import Path
 
 import pytest
@@ -15,6 +16,32 @@ LOSING = {
     "kept in a list": 'branches = [asyncio.create_task(slowly(it)) for it in "abc"]\nawait other()',
     "after a wait": 'await asyncio.sleep(5)\nasyncio.create_task(slowly("a"))',
     "in the last round": 'for item in "ba":\n    await asyncio.sleep(60)\n    asyncio.create_task(slowly(item))',
+    "beside a shorter sleep": 'asyncio.create_task(slowly("a"))\nawait asyncio.sleep(1)',
+    "beside a condition": 'asyncio.create_task(slowly("a"))\nawait until(lambda: True)',
+    "beside another branch that is cancelled": """
+heartbeat = asyncio.create_task(beating())
+asyncio.create_task(slowly("a"))
+heartbeat.cancel()""",
+    "left by an early return": """
+branch = asyncio.create_task(slowly("a"))
+if await send("b"):
+    return
+await branch""",
+    "in a while loop": 'items = ["a"]\nwhile items:\n    asyncio.create_task(slowly(items.pop()))',
+    "through a plain helper": """
+def schedule(item):
+    asyncio.create_task(slowly(item))
+schedule("a")""",
+    "through a helper that keeps it": """
+branches = set()
+def spawn(call):
+    branches.add(asyncio.create_task(call))
+spawn(slowly("a"))""",
+    "as a method": """
+class Customer:
+    async def follow_up(self):
+        await slowly("a")
+asyncio.create_task(Customer().follow_up())""",
     "by closure": """
 item = "a"
 async def later():
@@ -47,14 +74,31 @@ CORRECT = {
     "gathered": 'branches = [asyncio.create_task(slowly(it)) for it in "abc"]\nawait asyncio.gather(*branches)',
     "cancelled": 'watchdog = asyncio.create_task(slowly("a"))\nawait other()\nwatchdog.cancel()',
     "in a group": 'async with asyncio.TaskGroup() as group:\n    group.create_task(slowly("a"))',
-    "reminder": 'asyncio.create_task(slowly("a"))\nawait receive("paid", bool)\nawait other()',
-    "reminder on some paths": 'asyncio.create_task(slowly("a"))\nif await send("b"):\n    await receive("paid", bool)',
-    "reminder beside a helper": """
-async def paid():
-    await other()
-    await receive("paid", bool)
-asyncio.create_task(slowly("a"))
-await paid()""",
+    "cancelled reminder": 'reminder = asyncio.create_task(slowly("a"))\nawait receive("paid", bool)\nreminder.cancel()',
+    "race": """
+timer, payment = asyncio.create_task(slowly("a")), asyncio.create_task(receive("paid", bool))
+await asyncio.wait([timer, payment], return_when=asyncio.FIRST_COMPLETED)""",
+    "awaited in finally": """
+branch = asyncio.create_task(slowly("a"))
+try:
+    if await send("b"):
+        return
+finally:
+    await branch""",
+    "returned by a helper": """
+def begin():
+    return asyncio.create_task(slowly("a"))
+branch = begin()
+await other()
+await branch""",
+    "counted": """
+sent = []
+async def later(item):
+    await slowly(item)
+    sent.append(item)
+asyncio.create_task(later("a"))
+await until(lambda: sent)""",
+    "workflow without an end": 'while True:\n    asyncio.create_task(slowly(await receive("item", str)))',
     "watchdog with a flag": """
 finished = False
 async def watch():
@@ -98,12 +142,20 @@ def test_a_branch_whose_step_cpython_loses_is_refused(case: str, tmp_path: Path)
     assert "a" not in sent_by_cpython(LOSING[case])
     module = module_of(HELPERS + main_with(LOSING[case]), tmp_path)
     (error,) = module.main.compile().forgotten_awaits
-    assert "sleeps, and so cancel its later steps: await the branch, cancel it" in str(error)
+    assert "sleeps, which would drop its later steps: keep the branch in a variable" in str(error)
     lines = Path(str(module.__file__)).read_text().splitlines()
-    line = max(number for number, text in enumerate(lines, 1) if "create_task(" in text or "ensure_future(" in text)
+    line = max(number for number, text in enumerate(lines, 1) if re.search("create_task|ensure_future|spawn", text))
     assert f":{line}" in str(error)
 
 
 @pytest.mark.parametrize("case", CORRECT)
 def test_other_branches_are_deployed(case: str, tmp_path: Path) -> None:
     assert module_of(HELPERS + main_with(CORRECT[case]), tmp_path).main.compile().forgotten_awaits == ()
+
+
+@pytest.mark.parametrize("start", ["", "branch = "])
+def test_a_reminder_must_be_cancelled(start: str, tmp_path: Path) -> None:
+    """Nothing else tells it from a follow-up."""
+    body = f'{start}asyncio.create_task(slowly("a"))\nawait receive("paid", bool)'
+    (error,) = module_of(HELPERS + main_with(body), tmp_path).main.compile().forgotten_awaits
+    assert "cancel it if it is a reminder" in str(error)

@@ -17,7 +17,7 @@ so that the server can execute and show it, and a variable for each local of the
 | `masked_defaults.py` | hides the defaults of masked parameters |
 | `source_map.py` | says which line each node stands for |
 | `mistakes.py`, `undeployed.py` | find code that is certain to fail, such as a forgotten `await` |
-| `deferred_work.py` | finds the branches whose steps the return of the workflow would cancel |
+| `deferred_work.py`, `branch_summaries.py` | find the branches whose steps the return of the workflow would cancel |
 | `differences.py` | finds code whose result would silently differ from that of plain Python |
 | `invalid_calls.py` | finds the invalid calls of this package's functions |
 | `untyped_events.py` | lets a `receive` without an annotation return the content of its event |

@@ -1,11 +1,10 @@
-"""Finds branches that put work off, although their workflow is about to return (03/E-7509).
+"""Finds the branches whose later steps the return of their workflow would drop (03/E-7509).
 
-    for customer in customers:
-        asyncio.create_task(follow_up(customer))    # sleeps for a day, then sends a mail
-    await save_report()
+    asyncio.create_task(follow_up(customer))    # sleeps for a day, then sends a mail
+    await ask(Approval, group="sales")
 
-The return cancels a sleeping branch. That suits a reminder, which runs beside a wait for a person, an event or a time.
-If only tasks follow, there is no such wait, and the branch would almost never execute its step.
+The return cancels a sleeping branch. That suits a reminder, but nothing tells a reminder from forgotten work. So the
+code must say which it is, by cancelling the branch or by awaiting it.
 """
 
 from __future__ import annotations
@@ -13,72 +12,60 @@ from __future__ import annotations
 import ast
 import asyncio
 import functools
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
-from littlehorse.durable.analysis.names import OUTER_FIELDS, NamedFunction
+from littlehorse.durable.analysis.names import OUTER_FIELDS, NamedFunction, own_nodes, parameter_names
 from littlehorse.durable.analysis.trees import children, last_name, walk
 from littlehorse.durable.compiler.freezing.units import Unit
+from littlehorse.durable.compiler.spec.branch_summaries import JOIN, NOTHING, Summary
 from littlehorse.durable.compiler.syntax.resolution import is_resolved, static_callee, static_value
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
-from littlehorse.durable.primitives import ask, ask_signed, each, emit, send_event
+from littlehorse.durable.primitives import ask, ask_signed, each, emit, receive, send_event
 from littlehorse.durable.refusal import CompileError, Location
 
 _STARTERS = (asyncio.create_task, asyncio.ensure_future)
-
-
-@dataclass(frozen=True, slots=True)
-class _Summary:
-    """What some code may do, including the helpers that it awaits."""
-
-    waits: bool = False
-    """Whether it awaits anything but tasks, or cancels something."""
-    sleeps: bool = False
-    has_step: bool = False
-    defers: bool = False
-    """Whether a step follows a sleep. Neither counts inside a `while` loop, as in a heartbeat."""
-    is_disarmed: bool = False
-    """Whether it tests a flag, as a watchdog does to learn that it is no longer needed."""
-    starts: frozenset[ast.Call] = frozenset()
-    """The calls that start a branch which defers, and that no wait follows."""
-
-    def beside(self, other: _Summary) -> _Summary:
-        """Returns the summary of code that does either."""
-        return _Summary(
-            waits=self.waits or other.waits,
-            sleeps=self.sleeps or other.sleeps,
-            has_step=self.has_step or other.has_step,
-            defers=self.defers or other.defers,
-            is_disarmed=self.is_disarmed or other.is_disarmed,
-            starts=self.starts | other.starts,
-        )
-
-    def then(self, later: _Summary) -> _Summary:
-        """Returns the summary of code that does both, in this order."""
-        both = self.beside(later)
-        defers = both.defers or (self.sleeps and later.has_step)
-        return replace(both, defers=defers, starts=later.starts if later.waits else both.starts)
-
-
-_WAIT = _Summary(waits=True)
+_STEPS = (ask, ask_signed, emit, send_event)
+_SYNCHRONISERS = (asyncio.Queue, asyncio.Event, asyncio.Condition, asyncio.Semaphore, asyncio.Future)
+_CONTAINERS = (list, set, dict)
+_FOREIGN_METHODS = frozenset(name for cls in (*_SYNCHRONISERS, *_CONTAINERS) for name in dir(cls))
+"""A method with such a name need not be the user's, and may change a shared object."""
 
 
 def deferred_work(workflow: NamedFunction, trees: Mapping[Unit, ast.AST]) -> Iterator[CompileError]:
     """Yields an error for each such branch of a workflow function."""
-    files = {it: unit.file for unit, tree in trees.items() for it in walk(tree) if _is_start(it)}
-    starts = _Reader(trees).read_all(workflow.body).starts if files else ()
-    for call, file in files.items():
-        if call in starts:
-            assert isinstance(call, ast.Call), "`_is_start` has checked that"
-            reason = (
-                f"the workflow would return while the branch {ast.unparse(call.args[0])} sleeps, and so cancel its "
-                "later steps: await the branch, cancel it, or make it a workflow and use its `start`"
-            )
-            yield CompileError(reason, Location(file, call.lineno))
+    files = {node: unit.file for unit, tree in trees.items() for node in walk(tree)}
+    names = set(map(last_name, files))
+    if not any(map(_is_start, files)) or "all_tasks" in names or not ("continue_as_new" in names or _can_end(workflow)):
+        return
+    summary = _Reader(trees).read_all(workflow.body)
+    # A branch that the code has kept may be the one that it cancels.
+    starts = summary.dropped if "cancel" in names else summary.dropped | summary.pending | summary.skipped
+    for call in sorted(starts, key=lambda it: (files[it], it.lineno)):
+        reason = (
+            f"the workflow may return while the branch {ast.unparse(call.args[0])} sleeps, which would drop its later "
+            "steps: keep the branch in a variable, and await it, or cancel it if it is a reminder. For work that "
+            "outlasts the run, `start` another workflow"
+        )
+        yield CompileError(reason, Location(files[call], call.lineno))
+
+
+def _can_end(workflow: NamedFunction) -> bool:
+    match workflow.body[-1]:
+        case ast.While(ast.Constant(True)):
+            return any(isinstance(it, ast.Return | ast.Break) for it in own_nodes(*workflow.body))
+    return True
 
 
 def _is_start(node: ast.AST) -> bool:
     return isinstance(node, ast.Call) and bool(node.args) and any(static_callee(node) is it for it in _STARTERS)
+
+
+def _starts_its_argument(function: NamedFunction) -> bool:
+    """Returns whether a function is like `def spawn(call): branches.add(asyncio.create_task(call))`."""
+    started = (it.args[0] for it in own_nodes(*function.body) if isinstance(it, ast.Call) and _is_start(it))
+    return any(isinstance(it, ast.Name) and it.id in parameter_names(function.args) for it in started)
 
 
 def _element_of(calls: ast.expr) -> ast.expr:
@@ -91,86 +78,113 @@ def _element_of(calls: ast.expr) -> ast.expr:
     return calls
 
 
-def _flags_in(nodes: Iterable[ast.AST]) -> Iterator[str]:
-    """Yields the targets to which some nodes assign True or False."""
-    for node in nodes:
-        match node:
-            case ast.Assign(targets, ast.Constant(bool())):
-                yield from map(ast.unparse, targets)
+def _is_signal(node: ast.AST) -> bool:
+    match node:
+        case ast.Nonlocal() | ast.Attribute(ctx=ast.Store() | ast.Del()) | ast.Subscript(ctx=ast.Store() | ast.Del()):
+            return True
+        case ast.Expr(ast.Call(ast.Attribute(attr=method))):
+            return method in _FOREIGN_METHODS
+    return False
 
 
 class _Reader:
     def __init__(self, trees: Mapping[Unit, ast.AST]) -> None:
         self._globals = {id(unit.value): tree for unit, tree in trees.items()}
-        self._nested: dict[str, list[ast.AST]] = {}
-        nodes = [node for tree in trees.values() for node in walk(tree)[1:]]
-        self._flags = set(_flags_in(nodes))
-        for node in nodes:
-            if isinstance(node, ast.AsyncFunctionDef):
-                self._nested.setdefault(node.name, []).append(node)
-        self._summaries: dict[ast.AST, _Summary] = {}
+        self._inner: defaultdict[str, list[NamedFunction]] = defaultdict(list)
+        """The nested functions and the methods, by their names."""
+        self._flags: set[str] = set()
+        """The targets to which the code assigns True or False."""
+        for node in (node for tree in trees.values() for node in walk(tree)[1:]):
+            match node:
+                case ast.FunctionDef(name) | ast.AsyncFunctionDef(name):
+                    self._inner[name].append(node)
+                case ast.Assign(targets, ast.Constant(bool())):
+                    self._flags.update(map(ast.unparse, targets))
+        self._summaries: dict[NamedFunction, Summary] = {}
 
-    def read_all(self, nodes: Iterable[ast.AST]) -> _Summary:
-        return functools.reduce(_Summary.then, map(self._read, nodes), _Summary())
+    def read_all(self, nodes: Iterable[ast.AST]) -> Summary:
+        return functools.reduce(Summary.then, map(self._read, nodes), NOTHING)
 
-    def _read(self, node: ast.AST) -> _Summary:
+    def _read(self, node: ast.AST) -> Summary:
         match node:
-            case ast.If(test, body, orelse) if self._tests_flag(test):
-                return replace(self._read_arm(body).beside(self._read_arm(orelse)), is_disarmed=True)
             case ast.If(test, body, orelse):
-                return self._read(test).then(self._read_arm(body).beside(self._read_arm(orelse)))
+                tested = self._read(test).beside(Summary(is_disarmed=self._tests_flag(test)))
+                return tested.then(self._read_arm(body).beside(self._read_arm(orelse)))
             case ast.Match(subject, cases):
                 arms = (self._read_arm(it.body) for it in cases)
-                return self._read(subject).then(functools.reduce(_Summary.beside, arms))
+                return self._read(subject).then(functools.reduce(Summary.beside, arms))
+            case ast.Try(body, handlers, orelse, cleanup) | ast.TryStar(body, handlers, orelse, cleanup):
+                return self.read_all([*body, *handlers, *orelse]).before_cleanup(self.read_all(cleanup))
+            case ast.Expr(ast.Call() as call) if _is_start(call):
+                return self._read_start(call, is_kept=False)
         inner = self.read_all(children(node, OUTER_FIELDS[type(node)]))
         match node:
             case ast.Await(operand):
                 return inner.then(self._read_awaited(operand))
-            case ast.Call(args=[operand, *_]) if _is_start(node):
-                branch = self._read_awaited(operand)
-                return (
-                    replace(inner, starts=inner.starts | {node}) if branch.defers and not branch.is_disarmed else inner
-                )
+            case ast.Call():
+                return inner.then(self._read_call(node))
+            case ast.Return():
+                return inner.then(Summary(returns=True))
             case ast.For():
                 return inner.then(inner)
             case ast.While():
-                return _Summary(waits=inner.waits, has_step=inner.has_step)
-            case ast.AsyncFor() | ast.AsyncWith() | ast.comprehension(is_async=1) | ast.Attribute(attr="cancel"):
-                return inner.then(_WAIT)
-        return inner
+                return replace(inner, sleeps=False, defers=False)
+            case ast.AsyncFor() | ast.AsyncWith() | ast.comprehension(is_async=1):
+                return inner.before_cleanup(Summary(joins=True))
+        return replace(inner, signals=True) if _is_signal(node) else inner
 
     def _tests_flag(self, test: ast.expr) -> bool:
         return any(last_name(it) in ("is_set", "done") or ast.unparse(it) in self._flags for it in walk(test))
 
-    def _read_arm(self, statements: list[ast.stmt]) -> _Summary:
+    def _read_arm(self, statements: list[ast.stmt]) -> Summary:
         summary = self.read_all(statements)
         is_last = bool(statements) and isinstance(statements[-1], ast.Return | ast.Raise)
-        return replace(summary, sleeps=False) if is_last else summary
+        return replace(summary, sleeps=False, pending=frozenset()) if is_last else summary
 
-    def _read_awaited(self, operand: ast.expr) -> _Summary:
-        """Anything that the source does not show may be a wait."""
+    def _read_start(self, call: ast.Call, *, is_kept: bool) -> Summary:
+        branch = self._read_awaited(call.args[0])
+        starts = frozenset([call] if branch.defers and not branch.is_disarmed else [])
+        own = Summary(pending=starts) if is_kept or branch.signals else Summary(dropped=starts)
+        return own.beside(Summary(dropped=branch.dropped))
+
+    def _read_call(self, call: ast.Call) -> Summary:
+        """Reads what a call does before anything awaits it."""
+        function = self._function_of(call.func)
+        if _is_start(call) or (call.args and function and _starts_its_argument(function)):
+            return self._read_start(call, is_kept=True)
+        return self._read_function(function) if isinstance(function, ast.FunctionDef) else NOTHING
+
+    def _read_awaited(self, operand: ast.expr) -> Summary:
         match operand:
             case ast.Call(ast.Call(ast.Attribute(callee, "with_options")) | callee, arguments):
                 value = static_value(callee)
             case _:
-                return _WAIT
+                return JOIN
         if value is asyncio.gather or value is each:
-            return functools.reduce(_Summary.beside, map(self._read_awaited, map(_element_of, arguments)), _Summary())
+            return functools.reduce(Summary.beside, map(self._read_awaited, map(_element_of, arguments)), NOTHING)
+        if value is asyncio.wait_for and arguments:
+            return self._read_awaited(arguments[0])
         if value is asyncio.sleep:
-            return _Summary(waits=True, sleeps=not (arguments and static_value(arguments[0]) == 0))
-        if isinstance(value, TaskDefinition) or value is emit or value is send_event:
-            return _Summary(has_step=True)
-        if isinstance(value, WorkflowDefinition) or value is ask or value is ask_signed:
-            return _Summary(waits=True, has_step=True)
-        if is_resolved(callee):
-            return self._read_function(self._globals.get(id(value)))
-        named = self._nested.get(last_name(callee), []) if isinstance(callee, ast.Name) else []
-        return self._read_function(named[0]) if len(named) == 1 else _WAIT
+            return Summary(sleeps=not (arguments and static_value(arguments[0]) == 0))
+        if isinstance(value, TaskDefinition | WorkflowDefinition) or any(value is it for it in _STEPS):
+            return Summary(has_step=True)
+        if value is receive:
+            return NOTHING
+        function = self._function_of(callee)
+        return self._read_function(function) if isinstance(function, ast.AsyncFunctionDef) else JOIN
 
-    def _read_function(self, function: ast.AST | None) -> _Summary:
-        if not isinstance(function, ast.AsyncFunctionDef) or function.decorator_list:
-            return _WAIT
+    def _function_of(self, callee: ast.expr) -> NamedFunction | None:
+        """Returns the user's function that an expression names, unless a decorator may replace it."""
+        if is_resolved(callee):
+            found = self._globals.get(id(static_value(callee)))
+        else:
+            is_foreign = isinstance(callee, ast.Attribute) and callee.attr in _FOREIGN_METHODS
+            named = [] if is_foreign else self._inner.get(last_name(callee), [])
+            found = named[0] if len(named) == 1 else None
+        return found if isinstance(found, NamedFunction) and not found.decorator_list else None
+
+    def _read_function(self, function: NamedFunction) -> Summary:
         if function not in self._summaries:
-            self._summaries[function] = _WAIT  # for its recursive calls
-            self._summaries[function] = self.read_all(function.body)
+            self._summaries[function] = JOIN  # for its recursive calls
+            self._summaries[function] = self.read_all(function.body).as_called()
         return self._summaries[function]
