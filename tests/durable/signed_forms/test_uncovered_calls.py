@@ -145,12 +145,12 @@ def test_a_flag_equals_only_a_flag_of_its_name() -> None:
     assert same["later_calls_verdict"] == "only_seen_values"
 
 
-@pytest.mark.parametrize(("is_escalated", "verdict"), [(False, "inconclusive"), (True, "only_seen_values")])
-def test_a_payment_that_follows_an_unanswered_form(client: Client, is_escalated: bool, verdict: str) -> None:
-    """06/E-8126. A form that has timed out before the signature casts no doubt on it."""
+@pytest.mark.parametrize("is_escalated", [False, True])
+def test_a_payment_that_follows_an_unanswered_form(client: Client, is_escalated: bool) -> None:
+    """06/E-8126. An escalation looks like a first approval that the program has skipped."""
     signature = signed(client.start(remitted_after_timeout, is_escalated))
-    assert signature["later_calls_verdict"] == verdict
-    assert ("A later form has no answer" in signature["later_calls_summary"]) != is_escalated
+    assert signature["later_calls_verdict"] == "inconclusive"
+    assert "Another form of this case has no answer" in signature["later_calls_summary"]
 
 
 @pytest.mark.parametrize(
@@ -158,6 +158,9 @@ def test_a_payment_that_follows_an_unanswered_form(client: Client, is_escalated:
     [
         ({"source": "DE2", "target": "DE1"}, "inconclusive"),
         ({"order": {"source": "DE2", "to": "DE1"}}, "inconclusive"),
+        ({"debit_account": "DE2", "credit_account": "DE1"}, "inconclusive"),
+        ({"transfer": {"a": "DE2", "b": "DE1"}}, "inconclusive"),
+        ({"sourceIban": "DE1", "target_iban": "DE2"}, "only_seen_values"),
         ({"source": "DE1", "target": "DE2"}, "only_seen_values"),
         ({"source": "DE1", "to": "DE2"}, "only_seen_values"),
     ],
@@ -166,7 +169,7 @@ def test_swapped_arguments_get_no_positive_verdict(arguments: dict[str, Any], ve
     """06/E-8129."""
     [found] = verdicts(("Ann", {"transfer": {"source": "DE1", "target": "DE2"}}), ("pay", arguments))
     assert found["later_calls_verdict"] == verdict
-    assert ("Passed under the name of another value" in found["later_calls_summary"]) == (verdict == "inconclusive")
+    assert ("Possibly swapped" in found["later_calls_summary"]) == (verdict == "inconclusive")
 
 
 def test_a_payment_after_each_of_two_signers_gets_no_positive_verdict() -> None:

@@ -10,6 +10,7 @@ It states which seen value each argument equals, and never decides which value a
 | `rows.py` | says whether a signature has shown some values together |
 | `approvals.py` | holds the values of one signature, and finds those that the calls have left out |
 | `matching.py` | finds the signatures that have shown the arguments of one call |
+| `names.py` | finds the arguments that may have been swapped |
 | `rejections.py` | finds the people who have rejected them |
 | `sentences.py` | names arguments and seen values in a summary |
 | `verdicts.py` | goes through a case, and sums it up for each signature; open it first |

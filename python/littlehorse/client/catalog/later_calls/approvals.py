@@ -7,6 +7,7 @@ from collections.abc import Container, Hashable, Iterator, Set
 from itertools import islice
 
 from littlehorse._runs.signatures import DECISION
+from littlehorse.client.catalog.later_calls.names import SeenNames
 from littlehorse.client.catalog.later_calls.parts import MASK, Leaf, items_of, kind_of, leaves_of
 from littlehorse.client.catalog.later_calls.rows import Row
 
@@ -47,7 +48,9 @@ class Approval:
         """The places from which every call so far has got a value, if it has got one of their kind."""
         for leaf in self._offered:
             self._by_kind.setdefault(kind_of(leaf.key), {}).setdefault(leaf.place, []).append(leaf)
-        self._names = {(kind_of(it.key), it.name) for it in self._offered}
+        self.names = SeenNames(self._offered)
+        self.swaps: dict[str, None] = {}
+        """Names the arguments that may have got one of its values in place of another."""
         self.rivals: list[tuple[str, list[Leaf]]] = []
         """The name of a call, and the leaves of a place from which it has got nothing."""
         self.repeated_calls: dict[str, None] = {}
@@ -69,11 +72,6 @@ class Approval:
         """Returns the paths of the leaves with a value. Several items of one list are named as `items[]`."""
         places = islice(self.places[key].items(), _EQUAL_PATHS_MAX)
         return tuple(leaves[0].path if len(leaves) == 1 else place for place, leaves in places)
-
-    def is_misnamed(self, argument: Leaf) -> bool:
-        """Returns whether an argument has one of its values, but the name of another one of that kind."""
-        equal = (leaves[0] for leaves in self.places[argument.key].values())
-        return (kind_of(argument.key), argument.name) in self._names and all(it.name != argument.name for it in equal)
 
     def note_rivals(self, call: str, keys: Set[Hashable]) -> None:
         """Adds the places from which a call has got nothing, although it has got another value of their kind."""

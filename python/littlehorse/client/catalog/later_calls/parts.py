@@ -34,11 +34,6 @@ class Leaf(NamedTuple):
     data: object
     key: Hashable
 
-    @property
-    def name(self) -> str:
-        """The name of its variable, argument or field."""
-        return _last_name(self.place)
-
 
 class _Flag(NamedTuple):
     """The key of a `bool`, which must not equal a number. It has its name, because any two flags are often equal."""
@@ -78,14 +73,10 @@ def items_of(values: dict[str, object]) -> list[Item]:
                     owner.leaves.append(Leaf(path + step + _KEY, inner + _KEY, position, _key(position)))
                 waiting.append((path + step, inner, part, owner))
         elif isinstance(data, bool):
-            item.leaves.append(Leaf(path, place, data, _Flag(_last_name(place), data)))
+            item.leaves.append(Leaf(path, place, data, _Flag(place.rpartition(".")[2].rstrip("[]"), data)))
         elif data is not None and data != "":
             item.leaves.append(Leaf(path, place, data, _key(data)))
     return items
-
-
-def _last_name(place: str) -> str:
-    return place.rpartition(".")[2].rstrip("[]")
 
 
 def _is_collection(data: list[object] | dict[str, object]) -> bool:

@@ -63,7 +63,6 @@ class UnansweredForm(NamedTuple):
 
     id: str
     opened_ms: int
-    closed_ms: float
 
 
 @dataclass(slots=True)
@@ -222,9 +221,8 @@ def _independent_runs(nodes: list[NodeRun]) -> Iterator[Gap]:
 def _unanswered_forms(nodes: list[NodeRun]) -> Iterator[UnansweredForm]:
     for node in nodes:
         if node.HasField("user_task") and node.status != COMPLETED:
-            closed_ms = node.end_time.ToMilliseconds() if node.HasField("end_time") else math.inf
             id = f"{run_name(node.id.wf_run_id)}/{node.user_task.user_task_run_id.user_task_guid}"
-            yield UnansweredForm(id, node.arrival_time.ToMilliseconds(), closed_ms)
+            yield UnansweredForm(id, node.arrival_time.ToMilliseconds())
 
 
 def _has_continued(run: WfRun) -> bool:

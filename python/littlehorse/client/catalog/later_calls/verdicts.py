@@ -10,14 +10,14 @@ from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC
-from itertools import chain, takewhile
+from itertools import chain
 from typing import Literal, NamedTuple, TypedDict
 
 from littlehorse._values.readers.timestamps import from_milliseconds
 from littlehorse.client.catalog.later_calls.approvals import Approval, Target
 from littlehorse.client.catalog.later_calls.matching import Finding, Matcher, Status
 from littlehorse.client.catalog.later_calls.parts import is_number, shortened
-from littlehorse.client.catalog.later_calls.reading import CaseCalls, Gap, RecordedCall, UnansweredForm
+from littlehorse.client.catalog.later_calls.reading import CaseCalls, Gap, RecordedCall
 from littlehorse.client.catalog.later_calls.rejections import Rejections
 from littlehorse.client.catalog.later_calls.sentences import (
     Example,
@@ -183,8 +183,7 @@ def compare(signatures: Sequence[SeenValues], case: CaseCalls) -> list[Verdict]:
             elif rejected := signatures[number].rejected:
                 rejections.add(signatures[number].signer, rejected)
     rest, verdicts = _Rest(), {}
-    bypassed = [it for it in case.unanswered if named and it.opened_ms <= named[-1][0].time_ms]
-    bypassed.sort(key=lambda it: it.closed_ms, reverse=True)
+    bypassed = [it.id for it in case.unanswered if named and it.opened_ms <= named[-1][0].time_ms]
     for time_ms, is_call, number in reversed(events):
         if is_call:
             rest.prepend(case.calls[number], *findings[number])
@@ -192,7 +191,7 @@ def compare(signatures: Sequence[SeenValues], case: CaseCalls) -> list[Verdict]:
         seen, later = signatures[number], rest if time_ms >= case.start_ms else _Rest()
         missing = gap.reason if time_ms <= gap.until_ms or seen.since_ms < gap.until_ms else ""
         reasons = sentence("Called while the form was open", _calls_while_open(seen, named))
-        reasons += sentence("A later form has no answer", _forms_after(seen, bypassed) if later.count else ())
+        reasons += sentence("Another form of this case has no answer", bypassed if later.count else ())
         reasons += [seen.reason] if seen.reason else []
         verdicts[number] = _verdict(later, approvals[number], missing, reasons, listed[number])
     return [verdicts[number] for number in range(len(signatures))]
@@ -201,8 +200,15 @@ def compare(signatures: Sequence[SeenValues], case: CaseCalls) -> list[Verdict]:
 def _note_doubts(call: RecordedCall, findings: list[Finding], rejections: Rejections) -> None:
     """Tells the signatures that a call concerns what speaks against it."""
     keys, opponent = {it.leaf.key for it in findings}, rejections.opponent_of(findings)
-    for approval in {approval for it in findings for approval in it.concerns}:
+    by_approval: defaultdict[Approval, list[Finding]] = defaultdict(list)
+    for it in findings:
+        for approval in it.concerns:
+            by_approval[approval].append(it)
+    for approval, own in by_approval.items():
         approval.note_rivals(call.name, keys)
+        for leaf in approval.names.doubtful(it.leaf for it in own):
+            found = Finding(leaf, (call.name, leaf.place), "seen", approval.paths_of(leaf.key))
+            approval.swaps[argument_text((call, found))] = None
         if opponent is not None:
             approval.opposed_calls[f"{call.name}, whose values {opponent} has rejected"] = None
 
@@ -215,11 +221,6 @@ def _calls_while_open(seen: SeenValues, named: list[tuple[RecordedCall, str]]) -
         # The form's own run, and those above it, may have started in the millisecond of the opening.
         if not (call.child and f"{seen.run}_".startswith(f"{call.child}_")):
             yield text
-
-
-def _forms_after(seen: SeenValues, forms: list[UnansweredForm]) -> Iterator[str]:
-    """Names the forms that were open after a signature. The one that was closed last comes first in `forms`."""
-    return (it.id for it in takewhile(lambda it: it.closed_ms > seen.time_ms, forms))
 
 
 def _seen_below(
@@ -307,10 +308,7 @@ def _passed_over(rest: _Rest, own: Approval) -> Iterator[str]:
 def _own_arguments(rest: _Rest, own: Approval) -> Iterable[str]:
     """Names the arguments that a signature has, with its own names for them, numbers first."""
     in_order = reversed(rest.by_approval[own])
-    return _as_seen_in(own, sorted(in_order, key=lambda it: not is_number(it[1].leaf)))
-
-
-def _as_seen_in(own: Approval, examples: Iterable[Example]) -> Iterable[str]:
+    examples = sorted(in_order, key=lambda it: not is_number(it[1].leaf))
     named = ((call, it._replace(equal_to=own.paths_of(it.leaf.key))) for call, it in examples)
     return dict.fromkeys(map(argument_text, named))
 
@@ -319,11 +317,10 @@ def _doubts_about_use(rest: _Rest, own: Approval, unused_places: set[str]) -> li
     """Returns the doubts about the calls that have got values of a signature (06/E-8126, E-8129)."""
     rivals = (rival_text(call, leaves) for call, leaves in own.rivals if leaves[0].place not in unused_places)
     replaced = (prefill_text(it) for it in own.replaced if it.key in rest.passed)
-    misnamed = (it for it in reversed(rest.by_approval[own]) if own.is_misnamed(it[1].leaf))
     return [
         *sentence("Called despite a rejection", own.opposed_calls),
         *sentence("Called more often than any one person has signed", own.repeated_calls),
-        *sentence("Passed under the name of another value", _as_seen_in(own, misnamed)),
+        *sentence("Possibly swapped, because the names do not match", own.swaps),
         *sentence("Called with another value of the same kind", rivals),
         *sentence("A call has got a prefill that the signer had replaced", replaced),
         *sentence("Masked in this export, and so not compared", map(value_text, own.masked)),
