@@ -16,8 +16,8 @@ from littlehorse._definitions.people import Person, TokenSubject
 
 EXCLUDED = "is excluded from this form."
 _SAME_MATTER = (
-    "possibly on the same matter, so this form needs another person. To tell matters apart, the workflow puts the id "
-    "of each in a variable named matter, and adds that to shows=."
+    "possibly on the same matter, so this form needs another person. An operator can assign it. To tell matters apart, "
+    "the workflow puts the id of each in a variable named matter, and adds that to shows=."
 )
 
 

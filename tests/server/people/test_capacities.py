@@ -87,8 +87,8 @@ def test_forms_that_only_name_different_users(accounting: Bank, order: tuple[int
     first, second = (ids[it] for it in order)
     bank.change(bob, first)
     reason = f"{bob} has already signed {'in person' if order[0] else f'for {ann}'}, possibly on the same matter, so "
-    reason += "this form needs another person. To tell matters apart, the workflow puts the id of each in a variable "
-    reason += "named matter, and adds that to shows=."
+    reason += "this form needs another person. An operator can assign it. To tell matters apart, the workflow puts "
+    reason += "the id of each in a variable named matter, and adds that to shows=."
     assert refusal(bank.change, bob, second) == f"PERMISSION_DENIED: {reason}"
     assert (bank.inbox(bob), bank.get(bob, second).refusal) == ([], reason)
     assert second in bank.reports()

@@ -111,7 +111,8 @@ pub(super) fn refusal(
     })?;
     let way = if other.absent_user.is_empty() { "in person".to_owned() } else { format!("for {}", other.absent_user) };
     Some(format!(
-        "{name} has already signed {way}, possibly on the same matter, so this form needs another person. To tell \
-         matters apart, the workflow puts the id of each in a variable named matter, and adds that to shows=."
+        "{name} has already signed {way}, possibly on the same matter, so this form needs another person. An \
+         operator can assign it. To tell matters apart, the workflow puts the id of each in a variable named \
+         matter, and adds that to shows=."
     ))
 }
