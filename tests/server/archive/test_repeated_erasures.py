@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import contextlib
 import json
+import shutil
+import tempfile
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -11,13 +13,18 @@ from pathlib import Path
 import grpc
 import pytest
 
+from littlehorse._server import engine
+from littlehorse._server.backup.erasures import places
+from littlehorse._server.backup.erasures.search_key import SearchKey
 from littlehorse._server.backup.restore.single import restore
+from littlehorse._server.definitions import Kind
 from littlehorse._server.errors import CopyError
 from littlehorse._server.storage import data_copy
-from littlehorse.model import LittleHorseStub, SearchScheduledWfRunRequest, WfRunId
+from littlehorse.model import DeleteWfRunRequest, LittleHorseStub, SearchScheduledWfRunRequest, WfRunId
 from tests.faults.backups import lh, run_lh
 from tests.server.archive.ledger import SECONDS, Ledger, Servers
 from tests.server.archive.moments import archived_until
+from tests.server.encryption.contents import entries_in
 from tests.support.driver import ServerProcess, eventually
 
 ANN, BOB = "ann-4711", "bob-0815"
@@ -115,6 +122,55 @@ def test_a_lifted_hold_and_a_schedule_do_not_bring_a_person_back(servers: Server
     eventually(lambda: time.time_ns() // 1_000_000 > erased_ms + 2000, "the schedule has missed starts")
     assert restored_runs(servers, ledger, backup, "restored") == {BOB}
     assert not ledger.stub.SearchScheduledWfRun(SearchScheduledWfRunRequest(wf_spec_name="order")).results
+
+
+def test_a_run_that_was_deleted_before_the_erasure_does_not_return(servers: Servers, ledger: Ledger) -> None:
+    """10/E-9302: the erasure finds nothing. Its value is readable neither in the record nor by a later backup."""
+    server, place = shop(servers, ledger), servers.folder / "backups"
+    run_lh("backups", "create", place / "before", address=server.address)
+    run_lh("erase", "--where", "key=cem", address=server.address)
+    ledger.stub.DeleteWfRun(DeleteWfRunRequest(id=WfRunId(id=ANN)))
+    eventually(lambda: ledger.runs() == {BOB}, "it is deleted")
+    run_lh("erase", "--where", f"key={ANN}", address=server.address)
+    run_lh("backups", "create", place / "after", address=server.address)
+    assert not any("4711" in path.read_text() for path in (place / "lh-erasures").iterdir())
+    assert readable_searches(place / "before", place) == ["ann-4711", "cem"]
+    restore(place / "before", servers.folder / "restored")
+    ledger.connect(restored := servers.start("restored"))
+    assert ledger.runs() == {BOB}
+    run_lh("backups", "create", place / "of-restored", address=restored.address)
+    assert readable_searches(place / "after", place) == readable_searches(place / "of-restored", place) == []
+
+
+def readable_searches(backup: Path, place: Path) -> list[str]:
+    """Returns the values in the records of a place that the key in a backup decrypts."""
+    prefix = engine.keys.meta_key(Kind.ERASURE, "", "key", [])
+    with tempfile.TemporaryDirectory() as folder, Servers(Path(folder)) as own:
+        shutil.copytree(backup, Path(folder, "backup"), ignore=shutil.ignore_patterns("lh-erasures"))
+        restore(Path(folder, "backup"), Path(folder, "copy"))
+        own.start("copy").terminate()
+        [value] = (value for key, value in entries_in(Path(folder, "copy", "meta")) if key.endswith(prefix))
+    key = SearchKey(int.from_bytes(value[-40:-32]), value[-32:])
+    return sorted(search.value for it in places.read(str(place)) if (search := key.decrypt(it)))
+
+
+def test_a_repeated_search_spares_what_the_erasure_has_kept(servers: Servers, ledger: Ledger) -> None:
+    """10/E-9302: the hold came after the backup."""
+    server, backup = shop(servers, ledger), servers.folder / "backups" / "one"
+    run_lh("backups", "create", backup, address=server.address)
+    run_lh("holds", "place", ANN, "--reason", "A dispute", address=server.address)
+    lh("erase", "--where", f"key={ANN}", address=server.address)
+    assert len(list(backup.glob("lh-erasures/*.json"))) == 1
+    assert restored_runs(servers, ledger, backup, "restored") == {ANN, BOB}
+
+
+def test_a_backup_that_is_copied_alone_repeats_the_erasure(servers: Servers, ledger: Ledger) -> None:
+    server, backup = shop(servers, ledger), servers.folder / "backups" / "one"
+    run_lh("backups", "create", backup, address=server.address)
+    erase_ann(server)
+    copy = shutil.copytree(backup, servers.folder / "elsewhere" / "one")
+    run_lh("doctor", copy)
+    assert restored_runs(servers, ledger, copy, "restored") == {BOB}
 
 
 def test_a_missing_or_damaged_record_is_an_error(servers: Servers, ledger: Ledger) -> None:

@@ -27,6 +27,7 @@ from littlehorse._connection.admin.admin_pb2 import (
     ListBackupsRequest,
     ListWebhooksRequest,
     ListWebhooksResponse,
+    RepeatedSearch,
     ValueMention,
 )
 from littlehorse._connection.reads import all_results
@@ -97,9 +98,12 @@ def erase(connection: Connection, arguments: argparse.Namespace) -> CommandResul
                 raise CliError(f"There is no run {', '.join(sorted(unknown))}. Nothing was deleted.")
         _spare(connection, left, found, overrides)
         _describe(connection, left, found)
-        if arguments.dry_run or not (left.wf_runs or left.schedules or left.correlated_events or left.records):
+        is_left = bool(left.wf_runs or left.schedules or left.correlated_events or left.records)
+        # Even if nothing is found, the backups may have runs that were deleted since.
+        if not arguments.dry_run and (is_left or number == 0):
+            _delete(connection, request, left, found, overrides, is_first=number == 0)
+        if arguments.dry_run or not is_left:
             break
-        _delete(connection, request, left, found, overrides)
     else:
         raise CliError(
             f"Deleted {len(found.runs)} runs, but data with this value is still there after {ROUNDS_MAX} searches. "
@@ -177,6 +181,8 @@ def _delete(
     left: FindWfRunsByValueResponse,
     found: PersonalData,
     overrides: bool,
+    *,
+    is_first: bool,
 ) -> None:
     """Deletes the schedules first, so that they start no more runs. Keeps keys that have got an event meanwhile."""
     for schedule in left.schedules:
@@ -192,6 +198,7 @@ def _delete(
             delete_correlated_events(connection.call, event)
         events.append(event)
     runs = list({run_name(id): id for id in left.wf_runs}.values())
+    kept_roots = sorted({name.partition("_")[0] for name in found.kept})
     # There is always one call, because the server may have other records with the value.
     for start in range(0, max(len(runs), len(events), len(left.schedules), 1), RUNS_AT_ONCE):
         part = slice(start, start + RUNS_AT_ONCE)
@@ -202,6 +209,7 @@ def _delete(
             variable=search.variable,
             value=search.value,
             overrides_signatures=overrides,
+            repeated_search=RepeatedSearch(kept_roots=kept_roots) if is_first and start == 0 else None,
         )
         reply: EraseWfRunsResponse = connection.call_admin(RPC.EraseWfRuns, request, CALL_SECONDS)
         found.changes += reply.changes

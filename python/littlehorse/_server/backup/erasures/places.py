@@ -29,6 +29,11 @@ def place_of(address: str) -> str:
     return address if any(path.glob(f"*/{MANIFEST}")) else str(path.parent)
 
 
+def takes_own(address: str) -> bool:
+    """Returns whether a backup is a directory that can have its own copy of the records."""
+    return not address.startswith(SCHEME) and os.access(address, os.W_OK)
+
+
 def write(place: str, contents: Iterable[bytes]) -> None:
     """Durably adds the records that a place lacks."""
     by_name = {name_of(content): content for content in contents}

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from littlehorse._process.loggers import logger_of
 from littlehorse._server.backup.backup_list import BackupList
 from littlehorse._server.backup.erasures import places
-from littlehorse._server.definitions import Definitions, Kind
+from littlehorse._server.definitions import CLUSTER_SCOPE, Definitions, Kind
 from littlehorse._server.errors import CopyError
 from littlehorse._server.storage.data_copy import describe_error
 
@@ -47,7 +47,8 @@ class ErasurePublisher:
 
     def records(self) -> list[bytes]:
         """Returns all records of the cluster."""
-        return [stored.value for _, stored in self._definitions.in_all_tenants(Kind.ERASURE)]
+        entries = self._definitions.in_all_tenants(Kind.ERASURE)
+        return [stored.value for tenant, stored in entries if tenant != CLUSTER_SCOPE]  # that one is the search key
 
     def step(self) -> None:
         """Publishes the records if there is a new erasure or a new backup, or if an earlier attempt has failed."""
@@ -63,7 +64,12 @@ class ErasurePublisher:
             archive = self._archive()
             by_address = {it: it if it == archive else places.place_of(it) for it in addresses if contents}
             failures = {place: self._write(place, contents) for place in set(by_address.values())}
-            self.errors = {address: failures[place] for address, place in by_address.items() if failures[place]}
+            # A directory has them too, because people copy it without its neighbours.
+            errors = {
+                address: failures[place] or (self._write(address, contents) if places.takes_own(address) else "")
+                for address, place in by_address.items()
+            }
+            self.errors = {address: error for address, error in errors.items() if error}
             self._attempted, self._retry_at = (erasures, addresses), time.monotonic() + RETRY_SECONDS
 
     def _addresses(self) -> list[str]:

@@ -1,4 +1,4 @@
-"""Describes what one erasure has deleted, without the value that it has searched for, and without any id."""
+"""Describes what one erasure has deleted, in a form that reveals neither the person nor any id."""
 
 from __future__ import annotations
 
@@ -26,6 +26,9 @@ class ErasureRecord:
     """The `object_digest` of each run, schedule and correlation key."""
     entries: list[str]
     """The `entry_digest` of each entry of the metadata that has quoted the value."""
+    search: str = ""
+    """What the erasure has searched for, encrypted with the key of `key_number` (`search_key.py`)."""
+    key_number: int = 0
 
     @classmethod
     def from_bytes(cls, content: bytes) -> ErasureRecord:

@@ -14,14 +14,15 @@ from pathlib import Path
 
 from littlehorse._connection.admin.admin_pb2 import EraseWfRunsRequest
 from littlehorse._process.loggers import logger_of
-from littlehorse._server.backup.erasures import places
+from littlehorse._server.backup.erasures import places, search_key
 from littlehorse._server.backup.erasures.record import ErasureRecord, object_digest
 from littlehorse._server.errors import Code, CopyError, RpcError
 from littlehorse._server.internal.command_pb2 import ChangeLegalHold, Command
 from littlehorse._server.internal.record_pb2 import Changes, RunRecord
 from littlehorse._server.rpc.runs.erasure import deletion, server_records
 from littlehorse._server.rpc.runs.erasure.feed_records import feed_records, runs_in
-from littlehorse._server.rpc.runs.erasure.recording import path_of_key, path_of_run
+from littlehorse._server.rpc.runs.erasure.recording import path_of_key, path_of_run, path_of_schedule
+from littlehorse._server.rpc.runs.erasure.repeated_search import found_again
 from littlehorse._server.rpc.runs.erasure.search import id_of, object_in
 from littlehorse._server.search.legal_holds import held_roots, open_case
 from littlehorse._server.search.run_index import open_index, whole_record
@@ -43,6 +44,8 @@ logger = logger_of(__name__)
 RETRY_SECONDS = 1.0
 # Time for reading one shard. It is generous, because a further attempt would begin again.
 SHARD_SECONDS = 6 * 3600.0
+# Time for which clients wait for the repeated searches. Each reads all runs, so together they may take hours.
+SEARCH_WAIT_SECONDS = 60.0
 LIFTING_REASON = "The case was erased after the backup from which it was restored."
 
 RunPath = tuple[str, ...]
@@ -61,20 +64,27 @@ class ErasureRepeater:
         set_erasing(bool(self.obstacle))
         # By tenant: the erased schedules that have come back, with the times of their erasure.
         self._schedules: defaultdict[str, dict[str, int]] = defaultdict(dict)
+        self._searches: Iterator[None] | None = None
+        self._has_key = False
 
     def step(self, services: Services) -> float | None:
-        """Repeats the pending erasures. Returns the seconds until the next attempt if that has failed."""
+        """Repeats the pending erasures. Returns the seconds until the next step if some are left."""
         if not places.has_pending(self._data_dir):
+            self._create_key(services)
             return None
+        searches, self._searches = self._searches, None  # after an error, everything begins again
         try:
-            by_tenant: defaultdict[str, list[ErasureRecord]] = defaultdict(list)
-            for record in places.read(str(self._data_dir)):
-                by_tenant[record.tenant].append(record)
-            for tenant, records in by_tenant.items():
-                # The searches go on until one finds nothing, because objects move, and schedules start runs.
-                while erased := _Repetition(services, tenant, records, self._schedules[tenant]).erase():
-                    logger.info("erased %d objects again, which the restore had brought back", erased)
-            places.clear_pending(self._data_dir)
+            if searches is None:
+                records = places.read(str(self._data_dir))
+                self._erase(services, records)
+                searches = self._search_again(services, records)
+            until = time.monotonic() + SEARCH_WAIT_SECONDS
+            if any(time.monotonic() > until for _ in searches):
+                if self.obstacle:
+                    logger.warning("the server now serves, but still repeats the searches of erasures")
+                self._searches = searches
+            else:
+                places.clear_pending(self._data_dir)
         except (RpcError, CopyError, OSError) as error:
             if self.obstacle != (obstacle := f"it cannot repeat the erasures yet: {error}"):
                 logger.warning("the server has restored data, but %s", obstacle)
@@ -82,7 +92,41 @@ class ErasureRepeater:
             return RETRY_SECONDS
         self.obstacle = ""
         self._set_erasing(False)
-        return None
+        return 0.0
+
+    def _create_key(self, services: Services) -> None:
+        """Gives the metadata its first search key, which every backup needs. The next step tries again."""
+        if not self._has_key:
+            try:
+                if not services.earlier_members(search_key.MACHINE_VERSION):
+                    search_key.require_key(services.definitions)
+                    self._has_key = True
+            except RpcError as error:
+                logger.debug("the key for the records of erasures cannot be stored yet: %s", error)
+
+    def _erase(self, services: Services, records: Iterable[ErasureRecord]) -> None:
+        by_tenant: defaultdict[str, list[ErasureRecord]] = defaultdict(list)
+        for record in records:
+            by_tenant[record.tenant].append(record)
+        for tenant, own in by_tenant.items():
+            # The searches go on until one finds nothing, because objects move, and schedules start runs.
+            while erased := _Repetition(services, tenant, own, self._schedules[tenant]).erase():
+                logger.info("erased %d objects again, which the restore had brought back", erased)
+
+    def _search_again(self, services: Services, records: list[ErasureRecord]) -> Iterator[None]:
+        """Erases what the searches of the erasures find now. Yields after each page."""
+        key = search_key.stored_key(services.definitions)
+        later = [(it, search) for it in records if key and (search := key.decrypt(it))]
+        for record, search in later:
+            found = []
+            for page in found_again(services, record, search):
+                found += [page] if page.objects else []
+                yield
+            self._erase(services, found)
+        if later:
+            # This server's own backups must not be able to read these searches. A deletion compacts the old key away.
+            search_key.require_key(services.definitions, max(it.key_number for it, _ in later) + 1)
+            deletion.delete(services, later[0][0].tenant, EraseWfRunsRequest())
 
 
 class _Repetition:
@@ -183,7 +227,7 @@ class _Repetition:
         return True
 
     def _delete(self, ids: Iterable[ObjectId]) -> None:
-        request, keys = EraseWfRunsRequest(), self._services.keys
+        request = EraseWfRunsRequest()
         for id in ids:
             if isinstance(id, WfRunId):
                 request.wf_runs.append(id)
@@ -191,7 +235,7 @@ class _Repetition:
                 request.correlated_events.append(id)
                 self._propose(path_of_key(id)[0], Command(delete_correlated_event=DeleteCorrelatedEventRequest(id=id)))
             else:
-                [root] = keys.run_path_of(keys.schedule_key(self._tenant, id.id))
+                [root] = path_of_schedule(self._services, self._tenant, id)
                 self._propose(root, Command(delete_scheduled_wf_run=DeleteScheduledWfRunRequest(id=id)))
         try:
             deletion.delete(self._services, self._tenant, request)

@@ -65,15 +65,16 @@ _MESSAGES: dict[str, type[Message]] = {
 def find(services: Services, call: Call, request: FindWfRunsByValueRequest) -> FindWfRunsByValueResponse:
     """Returns a page of the objects that are about the person, with all runs below them, and those that mention the
     value. An object can be in several pages."""
-    response = _next_page(services, call, request)
+    response = next_page(services, call.tenant, request)
     response.signed_roots.extend(signed_roots(services, call.tenant, response.wf_runs))
     return response
 
 
-def _next_page(services: Services, call: Call, request: FindWfRunsByValueRequest) -> FindWfRunsByValueResponse:
-    page = _Page(services, call.tenant, request)
+def next_page(services: Services, tenant: str, request: FindWfRunsByValueRequest) -> FindWfRunsByValueResponse:
+    """Like `find`, without the signed cases."""
+    page = _Page(services, tenant, request)
     if not request.bookmark:
-        page.response.records.extend(server_records.describe(services, call.tenant, page.subject))
+        page.response.records.extend(server_records.describe(services, tenant, page.subject))
     shard, position = _parse_bookmark(request.bookmark.removeprefix(_FEED))
     if not request.bookmark.startswith(_FEED):
         for number in _shards(services, shard):
