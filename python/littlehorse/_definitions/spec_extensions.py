@@ -191,6 +191,12 @@ def cancel_by(variable: str) -> str:
     return _CANCEL + variable
 
 
+def may_continue_as_new(wf_spec: WfSpec) -> bool:
+    """Returns whether the code of a workflow has a `continue_as_new`."""
+    nodes = (node for thread in wf_spec.thread_specs.values() for node in thread.nodes.values())
+    return any(mark.specific_failure == RENEWING for node in nodes for mark in node.failure_handlers)
+
+
 def new_failure(cls: type, text: str = "", name: str = "TASK_FAILURE") -> dict[str, Any]:
     """Returns the content of a `RAISE` node for an exception. With the default name, the thread ends in ERROR."""
     return {"name": name, "classes": class_names(cls), "text": text, "fields": {}}

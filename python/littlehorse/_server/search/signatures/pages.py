@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 
 from littlehorse._connection.admin.admin_pb2 import FoundSignature, WfRunHistory
-from littlehorse._definitions.spec_extensions import RENEWING
+from littlehorse._definitions.spec_extensions import may_continue_as_new
 from littlehorse._server.data_services import DataServices
 from littlehorse._server.internal.record_pb2 import SpecRecord
 from littlehorse._server.search.inbox.rows import TaskReader
@@ -158,5 +158,4 @@ def _unindexed_until_ms(view: View) -> int:
 def _asks_and_renews(stored: bytes) -> bool:
     wf_spec = WfSpec.FromString(SpecRecord.FromString(stored.removeprefix(FORMAT)).wf_spec)
     nodes = [node for thread in wf_spec.thread_specs.values() for node in thread.nodes.values()]
-    renews = any(mark.specific_failure == RENEWING for node in nodes for mark in node.failure_handlers)
-    return renews and any(node.HasField("user_task") for node in nodes)
+    return may_continue_as_new(wf_spec) and any(node.HasField("user_task") for node in nodes)

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from littlehorse._connection.admin.admin_pb2 import FindWfRunsByValueRequest
-from littlehorse._runs.fallback.names import is_renewal
+from littlehorse._definitions.spec_extensions import may_continue_as_new
 from littlehorse._server.backup.erasures.record import ErasureRecord, object_digest
 from littlehorse._server.backup.erasures.search_key import ErasureSearch
 from littlehorse._server.definitions import Kind
@@ -14,7 +14,7 @@ from littlehorse._server.rpc.runs.erasure.recording import path_of_key, path_of_
 from littlehorse._server.rpc.runs.erasure.search import next_page
 from littlehorse._server.search.run_index import RunIndex, open_index
 from littlehorse._server.services import Services
-from littlehorse.model import WfRun, WfRunId, WfSpec
+from littlehorse.model import COMPLETED, WfRun, WfRunId, WfSpec
 
 
 def found_again(services: Services, record: ErasureRecord, search: ErasureSearch) -> Iterator[ErasureRecord]:
@@ -24,7 +24,7 @@ def found_again(services: Services, record: ErasureRecord, search: ErasureSearch
     while True:
         page = next_page(services, tenant, request)
         with open_index(services, tenant) as index:
-            runs = [path_of_run(id) for id in page.wf_runs if not _may_continue_as_new(services, tenant, index, id)]
+            runs = [path_of_run(id) for id in page.wf_runs if not _may_have_moved_on(services, tenant, index, id)]
         paths = [path for path in runs if path[0] not in kept]
         paths += (path_of_schedule(services, tenant, id) for id in page.schedules)
         # A run that stays may still need the events of its keys.
@@ -35,13 +35,12 @@ def found_again(services: Services, record: ErasureRecord, search: ErasureSearch
         request.bookmark = page.bookmark
 
 
-def _may_continue_as_new(services: Services, tenant: str, index: RunIndex, id: WfRunId) -> bool:
-    """Such a run may have outlived the erasure because it had forgotten the person, and now serves other people."""
+def _may_have_moved_on(services: Services, tenant: str, index: RunIndex, id: WfRunId) -> bool:
+    """Returns whether a run can continue as new. By the erasure, it may have served only other people."""
     record = index.find_run_record(id)
     row = None if record is None else services.keys.run_row(record)
-    if row is None or (run := WfRun.FromString(row.wf_run)).HasField("end_time"):
+    if row is None or (run := WfRun.FromString(row.wf_run)).status == COMPLETED:
         return False
     version = run.wf_spec_id
     stored = services.definitions.get(Kind.WF_SPEC, tenant, version.name, version.major_version, version.revision)
-    threads = WfSpec.FromString(stored.value if stored else b"").thread_specs.values()
-    return any(is_renewal(name) for thread in threads for name in thread.nodes)
+    return stored is None or may_continue_as_new(WfSpec.FromString(stored.value))
