@@ -204,6 +204,17 @@ WORKERS = {
 }
 
 LOSING = {
+    "only the last of several sleepers is awaited": """
+async def after(seconds, item):
+    await asyncio.sleep(seconds)
+    await send(item)
+for seconds, item in ((30, "a"), (20, "b"), (10, "c")):
+    branch = start(after(seconds, item))
+await branch""",
+    "sleepers beside a cancelled reminder": """
+reminder = start(slowly("reminder"))
+await other(); reminder.cancel()
+branches = [start(slowly(item)) for item in "abc"]""",
     **{name: f"queue = filled(); start({worker})" for name, worker in WORKERS.items()},
     **{
         f"{name}, with the last item": f"queue = filled(); start({WORKERS[name]}); await asyncio.sleep(25)"
@@ -472,7 +483,7 @@ start(work(batcher)); await queue.join(); await send("".join(batcher.items))""",
     "throttled": "sent = []; start(throttled(filled(), sent)); await until(lambda: len(sent) == 3)",
     "polling": "start(polling(filled())); await asyncio.sleep(95)",
     "methods": "start(Mailer().work()); await asyncio.sleep(95)",
-    "heartbeat and reminder": 'start(beating()); start(slowly("reminder")); await asyncio.sleep(1)',
+    "heartbeat and reminder": 'start(beating()); it = start(slowly("a")); await asyncio.sleep(1); it.cancel()',
     "monitor": """
 queue = filled()
 async def watch():
@@ -638,7 +649,8 @@ async def remind():
     except TimeoutError: await queue.put("a")
 start(counting(queue)); start(remind()); await other(); paid.set()""",
     "reminder and heartbeat beside a pool": """
-start(plain(filled())); start(beating()); await asyncio.sleep(95); start(slowly("reminder")); await asyncio.sleep(1)""",
+start(plain(filled())); start(beating()); await asyncio.sleep(95)
+reminder = start(slowly("reminder")); await asyncio.sleep(1); reminder.cancel()""",
     "cancelled reminders for finished items": """
 queue, reminders = filled(), []
 async def work():
@@ -649,7 +661,7 @@ for reminder in reminders: reminder.cancel()""",
     "branches that rest after their items": """
 queue = filled()
 async def handle(item):
-    await send(item); queue.task_done(); await asyncio.sleep(10); await other()
+    await send(item); queue.task_done(); await asyncio.sleep(10)
 async def dispatch():
     while True: start(handle(await queue.get()))
 start(dispatch()); await queue.join()""",

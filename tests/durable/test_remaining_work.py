@@ -139,6 +139,25 @@ for _ in range(3):
     assert sorted(module.SENT) == ["a", "b", "c"]
 
 
+def test_a_reminder_that_is_not_cancelled_fails_the_run(load: Load) -> None:
+    with pytest.raises(Failed, match=r"the branch slowly .* sleeps before a step: await it, or cancel it"):
+        simulate(load('start(beating()); start(slowly("reminder")); await asyncio.sleep(1)').main)
+
+
+@pytest.mark.parametrize("test", ["if not is_done: await send('a')", "await check()"])
+def test_a_reminder_that_a_flag_has_disarmed_is_cancelled(test: str, load: Load) -> None:
+    body = f"""
+is_done = False
+async def check():
+    if not is_done: await send("a")
+async def remind():
+    await asyncio.sleep(10)
+    {test}
+start(remind()); await other(); is_done = True"""
+    simulate((module := load(body)).main)
+    assert not module.SENT
+
+
 def test_a_run_does_not_continue_as_new_without_the_work_of_its_pool(load: Load) -> None:
     with pytest.raises(Failed, match="has ended while"):
         simulate(load(f"{LOSING['plain']}\nmain.continue_as_new()").main)

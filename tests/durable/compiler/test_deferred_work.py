@@ -42,6 +42,13 @@ class Customer:
     async def follow_up(self):
         await slowly("a")
 asyncio.create_task(Customer().follow_up())""",
+    "in a loop that counts": """
+async def instalments():
+    left = 3
+    while left > 0:
+        await slowly("a")
+        left -= 1
+asyncio.create_task(instalments())""",
     "by closure": """
 item = "a"
 async def later():
@@ -159,3 +166,11 @@ def test_a_reminder_must_be_cancelled(start: str, tmp_path: Path) -> None:
     body = f'{start}asyncio.create_task(slowly("a"))\nawait receive("paid", bool)'
     (error,) = module_of(HELPERS + main_with(body), tmp_path).main.compile().forgotten_awaits
     assert "cancel it if it is a reminder" in str(error)
+
+
+def test_a_handler_must_not_drop_a_branch(tmp_path: Path) -> None:
+    body = (
+        '@on("paid")\ndef paid(item: str) -> None:\n    asyncio.create_task(slowly(item))\nawait receive("end", bool)'
+    )
+    (error,) = module_of(HELPERS + main_with(body), tmp_path).main.compile().forgotten_awaits
+    assert "the branch slowly(item) sleeps" in str(error)

@@ -9,7 +9,7 @@ A queue is *served* if a remaining branch takes its items. No item of such a que
 | has been taken | is in the middle of it, or holds it in a variable (`held_items.py`) |
 
 A branch that holds or awaits a semaphore or a lock, or is a call of `each`, has work left if it has a step to execute
-before it ends. Any other branch may be a reminder or a heartbeat, which looks like any work that has been put off.
+before it ends. So has any branch that sleeps before a certain step (`deferred_steps.py`).
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from collections.abc import Iterable, Sequence
 from types import CodeType
 from typing import Any, NamedTuple
 
+from littlehorse.durable.activation.pools.deferred_steps import has_deferred_step, is_sleeping
 from littlehorse.durable.activation.pools.effects import STEP, Effect, effects_of_calls, is_queue, queues_in
 from littlehorse.durable.activation.pools.held_items import HeldItems, Statements
 from littlehorse.durable.activation.pools.paths import Paths, is_exit, is_return
@@ -43,6 +44,7 @@ class Remainder(enum.Enum):
     ITEMS = "has unfinished items of a queue"
     BATCH = "holds items that it has not passed on"
     TURN = "has work left"
+    STEP = "sleeps before a step"
 
 
 class Work(NamedTuple):
@@ -145,7 +147,9 @@ class _Member:
             return None
         if self._pool.served_queues and (work := self._taken_work() or self._future_work()):
             return work
-        return self._described(Remainder.TURN) if self._has_turn_left() else None
+        if self._has_turn_left():
+            return self._described(Remainder.TURN)
+        return self._described(Remainder.STEP) if is_sleeping(self._branch) and has_deferred_step(self.calls) else None
 
     def _queues(self, *kinds: str) -> set[Any]:
         return {it.subject for it in self.effects if it.kind in kinds and it.is_own}

@@ -1,6 +1,6 @@
 """Fails a run whose end would cancel a member of a pool that has work left (03/E-7508).
 
-The end of the workflow function cancels the branches that sleep or wait, which suits reminders and heartbeats. But work
+The end of the workflow function cancels the branches that sleep or wait, which suits a heartbeat. But work
 that the code has handed to a pool would be lost. While other branches remain, a branch with such work is left alone,
 because they may finish that work, and so is a branch to which they may give some. After a rescue, nothing is cancelled
 until the work is done, as in `await queue.join()`.
@@ -11,6 +11,7 @@ from __future__ import annotations
 from pathlib import PurePath
 
 from littlehorse.durable.activation.losses import unread_failure, unread_failures
+from littlehorse.durable.activation.pools.deferred_steps import is_sleeping
 from littlehorse.durable.activation.pools.members import Pools, Remainder, Work, above
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.machine.futures import Task
@@ -34,7 +35,9 @@ class PoolGuard:
     def select(self, branches: list[Task]) -> list[Task]:
         """Returns those of some branches that may be cancelled now."""
         loop, program = self._state.loop, self._state.program
-        if not (program.mentions("_Waiters") or program.mentions("_pool_")):
+        if not (
+            program.mentions("_Waiters") or program.mentions("_pool_") or any(map(is_sleeping, loop.tasks.values()))
+        ):
             return branches
         is_patient = self._is_rescued or "awaits_pools" in self._state.notes
         # A cancelled branch passes its CancelledError on to those that await it.

@@ -16,7 +16,7 @@ class Summary:
     sleeps: bool = False
     has_step: bool = False
     defers: bool = False
-    """Whether a step follows a sleep. Neither counts inside a `while` loop, as in a heartbeat."""
+    """Whether a step follows a sleep. Neither counts inside the loop of a heartbeat."""
     is_disarmed: bool = False
     """Whether it tests a flag, as a watchdog does to learn that it is no longer needed."""
     signals: bool = False

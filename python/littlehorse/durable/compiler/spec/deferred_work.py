@@ -15,6 +15,7 @@ import functools
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
+from typing import TypeGuard
 
 from littlehorse.durable.analysis.names import OUTER_FIELDS, NamedFunction, own_nodes, parameter_names
 from littlehorse.durable.analysis.trees import children, last_name, walk
@@ -22,7 +23,7 @@ from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.spec.branch_summaries import JOIN, NOTHING, Summary
 from littlehorse.durable.compiler.syntax.resolution import is_resolved, static_callee, static_value
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
-from littlehorse.durable.primitives import ask, ask_signed, each, emit, receive, send_event
+from littlehorse.durable.primitives import ask, ask_signed, each, emit, on, on_request, receive, send_event
 from littlehorse.durable.refusal import CompileError, Location
 
 _STARTERS = (asyncio.create_task, asyncio.ensure_future)
@@ -39,9 +40,11 @@ def deferred_work(workflow: NamedFunction, trees: Mapping[Unit, ast.AST]) -> Ite
     names = set(map(last_name, files))
     if not any(map(_is_start, files)) or "all_tasks" in names or not ("continue_as_new" in names or _can_end(workflow)):
         return
-    summary = _Reader(trees).read_all(workflow.body)
+    reader = _Reader(trees)
+    summary = reader.read_all(workflow.body)
+    dropped = summary.dropped.union(*(reader.read_all(it.body).dropped for it in files if _is_handler(it)))
     # A branch that the code has kept may be the one that it cancels.
-    starts = summary.dropped if "cancel" in names else summary.dropped | summary.pending | summary.skipped
+    starts = dropped if "cancel" in names else dropped | summary.pending | summary.skipped
     for call in sorted(starts, key=lambda it: (files[it], it.lineno)):
         reason = (
             f"the workflow may return while the branch {ast.unparse(call.args[0])} sleeps, which would drop its later "
@@ -60,6 +63,18 @@ def _can_end(workflow: NamedFunction) -> bool:
 
 def _is_start(node: ast.AST) -> bool:
     return isinstance(node, ast.Call) and bool(node.args) and any(static_callee(node) is it for it in _STARTERS)
+
+
+def _is_handler(node: ast.AST) -> TypeGuard[NamedFunction]:
+    decorators = map(static_callee, node.decorator_list if isinstance(node, NamedFunction) else ())
+    return any(it is on or it is on_request for it in decorators)
+
+
+def _counts_rounds(loop: ast.While) -> bool:
+    """Returns whether only its own statements end a loop, as in `while left > 0`. Otherwise it may be a heartbeat."""
+    tested = {it.id for it in walk(loop.test) if isinstance(it, ast.Name)}
+    changed = (it.target for it in own_nodes(*loop.body) if isinstance(it, ast.AugAssign))
+    return not isinstance(loop.test, ast.BoolOp) and not tested.isdisjoint(map(last_name, changed))
 
 
 def _starts_its_argument(function: NamedFunction) -> bool:
@@ -126,6 +141,8 @@ class _Reader:
             case ast.Return():
                 return inner.then(Summary(returns=True))
             case ast.For():
+                return inner.then(inner)
+            case ast.While() if _counts_rounds(node):
                 return inner.then(inner)
             case ast.While():
                 return replace(inner, sleeps=False, defers=False)
