@@ -39,6 +39,6 @@ def test_the_target_of_a_rescue_is_found_without_listing_the_run(runs: Runs) -> 
 def test_an_erasure_finds_the_inputs_and_says_what_it_cannot_search(client: Client, lh: Lh) -> None:
     """07/T-10."""
     run = wait_for_approval(start(client, 987_654))
-    assert "not their stored objects" in (out := lh("erase --where price=987654").out)
+    assert "Not searched: backups" in (out := lh("erase --where price=987654").out)
     assert run.id in out
     assert "Deleted 0" in lh("erase --where price=987654 --mentions").out

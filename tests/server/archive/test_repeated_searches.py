@@ -21,13 +21,15 @@ from tests.support.driver import eventually
 
 
 @workflow
-async def counter(customer: str) -> None:
-    counter.continue_as_new(await receive("next", str))
+async def counter(queue: list[str]) -> None:
+    customer = queue[0]  # noqa: F841 - the erasure searches for it
+    counter.continue_as_new([await receive("next", str)])
 
 
 @workflow
 async def visit(customer: str) -> None:
     await receive("next", str)
+    visit.continue_as_new(customer)
 
 
 def ids(client: Client) -> set[str]:
@@ -35,6 +37,7 @@ def ids(client: Client) -> set[str]:
 
 
 def test_a_run_that_has_gone_on_to_other_people_stays(tmp_path: Path) -> None:
+    """Both runs continue as new, but only one is the person's own."""
     backup = tmp_path / "backups" / "one"
     with open_site(tmp_path / "data") as site, connected(site) as client:
         deploy(counter, visit)
@@ -42,7 +45,8 @@ def test_a_run_that_has_gone_on_to_other_people_stays(tmp_path: Path) -> None:
             start_blocking_portal() as portal,
             portal.wrap_async_context_manager(portal.call(Workers, [counter, visit])),
         ):
-            lasting, deleted = (client.workflow(it, key=it.name)("ann-4711") for it in (counter, visit))
+            lasting = client.workflow(counter, key="counter")(["ann-4711"])
+            deleted = client.workflow(visit, key="visit")("ann-4711")
             eventually(lambda: lasting.waits_for("next") and deleted.waits_for("next"), "both wait")
             run_lh("backups", "create", backup, address=site.server.address)
             deleted.delete()

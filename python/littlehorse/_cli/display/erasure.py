@@ -166,10 +166,6 @@ def _copies(found: PersonalData, value: str, has_backups: bool, webhooks: Sequen
     if any(value in id for id in found.runs):
         lines.append("The ids of runs contain the value. Ids stay in the notices of the change feed and in repairs.")
     lines.append(
-        "In Python workflows, the search reads the variables, inputs, results and events, but not "
-        "their stored objects. A run that has the value only there stays. The objects of a deleted run go with it."
-    )
-    lines.append(
         "Not searched: backups and archives, definitions, the server's log and audit log (ids, but no values), and "
         "what workers, webhooks and notifications have already received."
     )
