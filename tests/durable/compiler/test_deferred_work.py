@@ -49,6 +49,27 @@ async def instalments():
         await slowly("a")
         left -= 1
 asyncio.create_task(instalments())""",
+    "after a poll": """
+async def capture():
+    while await send("status") != "delivered":
+        await asyncio.sleep(10)
+    await send("a")
+asyncio.create_task(capture())""",
+    "at the exit of a poll": """
+async def capture():
+    while True:
+        await asyncio.sleep(10)
+        if await send("status"):
+            await send("a")
+            return
+asyncio.create_task(capture())""",
+    "in the last batch": """
+batch = ["a"]
+async def flush():
+    while True:
+        await asyncio.sleep(10)
+        await send(batch.pop())
+asyncio.create_task(flush())""",
     "by closure": """
 item = "a"
 async def later():
@@ -116,6 +137,13 @@ async def watch():
 asyncio.create_task(watch())
 await other()
 finished = True""",
+    "heartbeat with a cleanup": """
+async def hold():
+    try:
+        await beating()
+    finally:
+        await send("released")
+asyncio.create_task(hold())""",
     "heartbeat": "asyncio.create_task(beating())\nawait other()",
     "no sleep": 'asyncio.create_task(send("a"))',
     "sleep after the step": """
@@ -149,7 +177,7 @@ def test_a_branch_whose_step_cpython_loses_is_refused(case: str, tmp_path: Path)
     assert "a" not in sent_by_cpython(LOSING[case])
     module = module_of(HELPERS + main_with(LOSING[case]), tmp_path)
     (error,) = module.main.compile().forgotten_awaits
-    assert "sleeps, which would drop its later steps: keep the branch in a variable" in str(error)
+    assert "waits, which would drop its later steps: keep the branch in a variable" in str(error)
     lines = Path(str(module.__file__)).read_text().splitlines()
     line = max(number for number, text in enumerate(lines, 1) if re.search("create_task|ensure_future|spawn", text))
     assert f":{line}" in str(error)
@@ -173,4 +201,17 @@ def test_a_handler_must_not_drop_a_branch(tmp_path: Path) -> None:
         '@on("paid")\ndef paid(item: str) -> None:\n    asyncio.create_task(slowly(item))\nawait receive("end", bool)'
     )
     (error,) = module_of(HELPERS + main_with(body), tmp_path).main.compile().forgotten_awaits
-    assert "the branch slowly(item) sleeps" in str(error)
+    assert "the branch slowly(item) waits" in str(error)
+
+
+def test_a_step_after_a_form_must_not_be_dropped(tmp_path: Path) -> None:
+    helpers = """
+from dataclasses import dataclass
+from littlehorse.durable import ask
+@dataclass
+class Ok:
+    ok: bool
+"""
+    body = 'async def refund():\n    await ask(Ok, group="a")\n    await send("a")\nasyncio.create_task(refund())'
+    (error,) = module_of(HELPERS + helpers + main_with(body), tmp_path).main.compile().forgotten_awaits
+    assert "the branch refund() waits" in str(error)

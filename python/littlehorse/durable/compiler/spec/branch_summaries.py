@@ -15,8 +15,10 @@ class Summary:
 
     sleeps: bool = False
     has_step: bool = False
+    has_last_step: bool = False
+    """Whether a step lies on a path that then leaves its loop or its function."""
     defers: bool = False
-    """Whether a step follows a sleep. Neither counts inside the loop of a heartbeat."""
+    """Whether a step follows a sleep. The steps that a heartbeat repeats do not count."""
     is_disarmed: bool = False
     """Whether it tests a flag, as a watchdog does to learn that it is no longer needed."""
     signals: bool = False
@@ -53,7 +55,8 @@ class Summary:
 
     def as_called(self) -> Summary:
         """Returns the summary of a call of a function with this code. Its caller continues after a `return`."""
-        return replace(self, returns=False, pending=self.pending | self.skipped, skipped=frozenset())
+        pending = self.pending | self.skipped
+        return replace(self, has_last_step=False, returns=False, pending=pending, skipped=frozenset())
 
 
 NOTHING = Summary()

@@ -27,7 +27,6 @@ from littlehorse.durable.primitives import ask, ask_signed, each, emit, on, on_r
 from littlehorse.durable.refusal import CompileError, Location
 
 _STARTERS = (asyncio.create_task, asyncio.ensure_future)
-_STEPS = (ask, ask_signed, emit, send_event)
 _SYNCHRONISERS = (asyncio.Queue, asyncio.Event, asyncio.Condition, asyncio.Semaphore, asyncio.Future)
 _CONTAINERS = (list, set, dict)
 _FOREIGN_METHODS = frozenset(name for cls in (*_SYNCHRONISERS, *_CONTAINERS) for name in dir(cls))
@@ -47,7 +46,7 @@ def deferred_work(workflow: NamedFunction, trees: Mapping[Unit, ast.AST]) -> Ite
     starts = dropped if "cancel" in names else dropped | summary.pending | summary.skipped
     for call in sorted(starts, key=lambda it: (files[it], it.lineno)):
         reason = (
-            f"the workflow may return while the branch {ast.unparse(call.args[0])} sleeps, which would drop its later "
+            f"the workflow may return while the branch {ast.unparse(call.args[0])} waits, which would drop its later "
             "steps: keep the branch in a variable, and await it, or cancel it if it is a reminder. For work that "
             "outlasts the run, `start` another workflow"
         )
@@ -75,6 +74,17 @@ def _counts_rounds(loop: ast.While) -> bool:
     tested = {it.id for it in walk(loop.test) if isinstance(it, ast.Name)}
     changed = (it.target for it in own_nodes(*loop.body) if isinstance(it, ast.AugAssign))
     return not isinstance(loop.test, ast.BoolOp) and not tested.isdisjoint(map(last_name, changed))
+
+
+def _empties_collection(loop: ast.While) -> bool:
+    """Returns whether a loop takes items away, as one that sends them in batches does. A heartbeat only reads."""
+    for node in own_nodes(*loop.body):
+        match node:
+            case ast.Call(ast.Attribute(attr="clear" | "pop" | "popleft")) | ast.Delete([ast.Subscript()]):
+                return True
+            case ast.Assign(value=ast.Tuple([_, ast.List([])])):
+                return True
+    return False
 
 
 def _starts_its_argument(function: NamedFunction) -> bool:
@@ -129,7 +139,9 @@ class _Reader:
                 arms = (self._read_arm(it.body) for it in cases)
                 return self._read(subject).then(functools.reduce(Summary.beside, arms))
             case ast.Try(body, handlers, orelse, cleanup) | ast.TryStar(body, handlers, orelse, cleanup):
-                return self.read_all([*body, *handlers, *orelse]).before_cleanup(self.read_all(cleanup))
+                # A cancellation does not drop the steps of these blocks.
+                caught, final = (replace(self.read_all(it), has_step=False) for it in (handlers, cleanup))
+                return self.read_all(body).then(caught).then(self.read_all(orelse)).before_cleanup(final)
             case ast.Expr(ast.Call() as call) if _is_start(call):
                 return self._read_start(call, is_kept=False)
         inner = self.read_all(children(node, OUTER_FIELDS[type(node)]))
@@ -145,7 +157,8 @@ class _Reader:
             case ast.While() if _counts_rounds(node):
                 return inner.then(inner)
             case ast.While():
-                return replace(inner, sleeps=False, defers=False)
+                defers = inner.sleeps and (inner.has_last_step or (inner.has_step and _empties_collection(node)))
+                return replace(inner, defers=defers, is_disarmed=inner.is_disarmed or self._tests_flag(node.test))
             case ast.AsyncFor() | ast.AsyncWith() | ast.comprehension(is_async=1):
                 return inner.before_cleanup(Summary(joins=True))
         return replace(inner, signals=True) if _is_signal(node) else inner
@@ -155,8 +168,12 @@ class _Reader:
 
     def _read_arm(self, statements: list[ast.stmt]) -> Summary:
         summary = self.read_all(statements)
-        is_last = bool(statements) and isinstance(statements[-1], ast.Return | ast.Raise)
-        return replace(summary, sleeps=False, pending=frozenset()) if is_last else summary
+        match statements:
+            case [*_, ast.Return() | ast.Raise()]:
+                return replace(summary, sleeps=False, pending=frozenset(), has_last_step=summary.has_step)
+            case [*_, ast.Break()]:
+                return replace(summary, has_last_step=summary.has_step)
+        return summary
 
     def _read_start(self, call: ast.Call, *, is_kept: bool) -> Summary:
         branch = self._read_awaited(call.args[0])
@@ -183,7 +200,9 @@ class _Reader:
             return self._read_awaited(arguments[0])
         if value is asyncio.sleep:
             return Summary(sleeps=not (arguments and static_value(arguments[0]) == 0))
-        if isinstance(value, TaskDefinition | WorkflowDefinition) or any(value is it for it in _STEPS):
+        if value is ask or value is ask_signed:  # the return cancels a form like a sleep
+            return Summary(has_step=True, sleeps=True)
+        if isinstance(value, TaskDefinition | WorkflowDefinition) or value is emit or value is send_event:
             return Summary(has_step=True)
         if value is receive:
             return NOTHING
