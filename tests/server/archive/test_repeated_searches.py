@@ -78,3 +78,24 @@ def test_long_searches_continue_while_the_server_serves(tmp_path: Path, monkeypa
     repeater.step(services)
     repeater.step(services)
     assert (pages, pending.exists()) == ([0, 1], False)
+
+
+async def greet() -> None:
+    address = {"customer": f"ann-{4710 + 1}"}
+    await receive("next", str)
+    address.clear()
+
+
+@workflow
+async def greeting() -> None:
+    await greet()
+
+
+def test_an_erasure_reads_the_stored_objects_of_a_workflow(tmp_path: Path) -> None:
+    """07/T-11: no variable, input or result has the value."""
+    with open_site(tmp_path / "data") as site, connected(site) as client:
+        deploy(greeting)
+        with start_blocking_portal() as portal, portal.wrap_async_context_manager(portal.call(Workers, [greeting])):
+            run = client.start(greeting)
+            eventually(lambda: run.waits_for("next"), "it waits")
+        assert run.id in run_lh("erase", "--where", "customer=ann-4711", "--dry-run", address=site.server.address)
