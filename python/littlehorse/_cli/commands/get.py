@@ -8,13 +8,13 @@ from collections.abc import Callable
 
 from littlehorse._cli import get_kinds
 from littlehorse._cli.access.connection import Connection
-from littlehorse._cli.commands.runs.start import get_wf_spec
 from littlehorse._cli.display import show, show_user_task
 from littlehorse._cli.display.output import CommandResult
 from littlehorse._cli.display.run_status import run_status
 from littlehorse._cli.display.source_listing import whole_source
 from littlehorse._cli.display.wait_reasons import current_reasons
 from littlehorse._cli.input.values import id_number, id_parts, parse_user_task_run_id, parse_wf_run_id
+from littlehorse._cli.lookup import get_wf_spec
 from littlehorse._cli.owners import ownership_blocks
 from littlehorse._cli.parser import whole_number
 from littlehorse._connection.admin.admin_pb2 import InboxTask

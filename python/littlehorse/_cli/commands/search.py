@@ -17,11 +17,11 @@ from littlehorse._cli import search_kinds
 from littlehorse._cli.access.connection import Connection
 from littlehorse._cli.commands.runs.filters import add_filters, add_span, search_request
 from littlehorse._cli.commands.runs.reverse_search import newest_page
-from littlehorse._cli.commands.runs.start import get_wf_spec
 from littlehorse._cli.display.output import CommandResult, Table
 from littlehorse._cli.display.show import error_text, result_text, wf_spec_id
 from littlehorse._cli.errors import CliError, explain
 from littlehorse._cli.input.values import parse_value
+from littlehorse._cli.lookup import get_wf_spec
 from littlehorse._cli.owners import add_application_filter, owners_with
 from littlehorse._cli.parser import whole_number
 from littlehorse._connection.inbox_calls import with_inbox

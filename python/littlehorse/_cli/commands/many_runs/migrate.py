@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 from littlehorse._cli.access.connection import Connection
 from littlehorse._cli.commands.many_runs import repair
 from littlehorse._cli.commands.runs.filters import search_request
-from littlehorse._cli.commands.runs.start import get_wf_spec
 from littlehorse._cli.display.output import CommandResult, Table
 from littlehorse._cli.errors import CliError
+from littlehorse._cli.lookup import get_wf_spec
 from littlehorse._cli.parser import add_override
 from littlehorse._connection.admin.admin_pb2 import CreateRepairRequest
 from littlehorse._definitions.spec_extensions import is_resumable

@@ -29,9 +29,9 @@ from littlehorse._cli.commands.many_runs.causes import (
 )
 from littlehorse._cli.commands.runs.correction import parse_bulk_correction
 from littlehorse._cli.commands.runs.filters import add_variable_filter, search_request
-from littlehorse._cli.commands.runs.start import get_wf_spec
 from littlehorse._cli.display.output import Block, CommandResult, FieldList, Table
 from littlehorse._cli.errors import CliError
+from littlehorse._cli.lookup import get_wf_spec
 from littlehorse._cli.parser import Assignments, add_override, whole_number
 from littlehorse._connection.admin.admin_pb2 import (
     ChangeRepairRequest,

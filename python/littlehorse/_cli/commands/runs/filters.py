@@ -8,9 +8,9 @@ from collections.abc import Iterator
 import grpc
 
 from littlehorse._cli.access.connection import Connection
-from littlehorse._cli.commands.runs.start import get_wf_spec
 from littlehorse._cli.errors import CliError
 from littlehorse._cli.input.values import parse_wf_run_id
+from littlehorse._cli.lookup import get_wf_spec
 from littlehorse._cli.parser import whole_number
 from littlehorse._connection.reads import ignoring
 from littlehorse._runs.display.statuses import run_status

@@ -26,6 +26,7 @@ from littlehorse._cli.input.parameters import fetch_parameters
 from littlehorse._cli.input.required import raise_if_inputs_are_missing, required_inputs
 from littlehorse._cli.input.start_options import add_key_arguments, read_options
 from littlehorse._cli.input.values import find_variable, json_value, note_ignored, parse_value, parse_wf_run_id
+from littlehorse._cli.lookup import get_wf_spec
 from littlehorse._cli.parser import Assignments, whole_number
 from littlehorse._connection.reads import if_permitted
 from littlehorse._connection.rpc_table import RPC
@@ -49,7 +50,6 @@ from littlehorse.model import (
     ERROR,
     EXCEPTION,
     AwaitWorkflowEventRequest,
-    GetLatestWfSpecRequest,
     LHStatus,
     RunWfRequest,
     VariableValue,
@@ -252,17 +252,6 @@ def _workflow_to_start(connection: Connection, arguments: argparse.Namespace) ->
         if error.code() is not grpc.StatusCode.NOT_FOUND or meant not in dict(grammar.commands()):
             raise
         raise CliError(f"{explain(error, connection.settings.address)}. Did you mean lh {meant}?") from error
-
-
-def get_wf_spec(connection: Connection, name: str, major: int | None, revision: int | None) -> WfSpec:
-    """Returns the WfSpec of this version, or the latest one if `revision` is None."""
-    if revision is None:
-        latest: WfSpec = connection.call(RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=name, major_version=major))
-        return latest
-    if major is None:
-        raise CliError("--revision needs --major.", exit_code=2)
-    exact: WfSpec = connection.call(RPC.GetWfSpec, WfSpecId(name=name, major_version=major, revision=revision))
-    return exact
 
 
 def declaring_inputs(connection: Connection, arguments: argparse.Namespace) -> WfSpec:
