@@ -1,4 +1,4 @@
-"""A restore repeats the search of an erasure, but harms nobody else and does not delay clients for long (10/E-9302)."""
+"""A restore repeats the search of an erasure, without other people's runs or a long wait for clients (10/E-9302)."""
 
 from __future__ import annotations
 
