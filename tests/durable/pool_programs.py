@@ -456,6 +456,12 @@ start(pairing(asyncio.Queue(), batch)); start(pairing(queue, rest)); await queue
 """Each of these ends with a batch that no rescue can finish."""
 
 CORRECT = {
+    "sleeper beside a failure that the code has caught": """
+async def decline():
+    await other()
+    raise ValueError
+try: await asyncio.gather(decline(), slowly("a"))
+except ValueError: pass""",
     **{f"groups, {name}": body.replace("SIZE", "3") for name, body in GROUPS.items()},
     "final flush": SHARED_BATCH + FLUSH,
     "final flush in a loop": SHARED_BATCH + "for item in batch: await slowly(item)",

@@ -149,7 +149,8 @@ class _Member:
             return work
         if self._has_turn_left():
             return self._described(Remainder.TURN)
-        return self._described(Remainder.STEP) if is_sleeping(self._branch) and has_deferred_step(self.calls) else None
+        is_forgotten = is_sleeping(self._branch) and not any(map(_is_ended_gather, above(self._branch)))
+        return self._described(Remainder.STEP) if is_forgotten and has_deferred_step(self.calls) else None
 
     def _queues(self, *kinds: str) -> set[Any]:
         return {it.subject for it in self.effects if it.kind in kinds and it.is_own}
@@ -266,6 +267,11 @@ class _Member:
             if not any(map(is_return, statements)):
                 break
         return False
+
+
+def _is_ended_gather(future: Future) -> bool:
+    """Returns whether a `gather` has passed on the exception of one branch. The code has then awaited the others."""
+    return hasattr(future, "returns_exceptions") and future.done()
 
 
 def _has_taken(queue: Any) -> bool:
