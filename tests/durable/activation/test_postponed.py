@@ -194,6 +194,14 @@ def random_plan(draw: random.Random, numbers: Any, depth: int = 0) -> list[Any]:
     return [kind, draw.randint(2, 4), *(random_plan(draw, numbers, depth + 1) for _ in range(draw.randint(2, 3)))]
 
 
+def leaves_pool_behind(plan: list[Any], is_in_background: bool = False) -> bool:
+    """Returns whether a plan has an `each` or a lock in a branch that can outlast the wait for it."""
+    kind, _, *parts = plan
+    if is_in_background and kind in ("each", "lock"):
+        return True
+    return any(leaves_pool_behind(it, is_in_background or kind in ("background", "gather")) for it in parts)
+
+
 @pytest.mark.parametrize("seeds", [range(20), pytest.param(range(20, 200), marks=pytest.mark.slow)], ids=str)
 def test_any_plan_ends_and_repeats_nothing(monkeypatch: pytest.MonkeyPatch, seeds: range) -> None:
     """03/E-1151, 03/E-7501, 03/E-8005: the simulated server also checks that no activation loses an outcome."""
@@ -211,6 +219,11 @@ def test_any_plan_ends_and_repeats_nothing(monkeypatch: pytest.MonkeyPatch, seed
                 run.run(inputs_of_call(planned, (plan,), {}))
             except Failed as failed:
                 failure = failed.failure
+        assert len(NAMES) == len(set(NAMES)), seed
+        if failure is not None and failure["text"].startswith("The workflow has ended while the branch"):
+            assert leaves_pool_behind(plan), seed  # 03/E-7508
+            assert not unread.errors(), seed
+            continue
         # The workflow catches all that it awaits, so only its cancellation or an unread error can end it otherwise.
         is_in_error = run.failure is not None and (run.failure.is_of_cleanup or not unread.is_cancelled)
         assert is_in_error == bool(unread.errors()), seed
@@ -221,4 +234,3 @@ def test_any_plan_ends_and_repeats_nothing(monkeypatch: pytest.MonkeyPatch, seed
             )
         else:
             assert failure is None or unread.is_cancelled, seed
-        assert len(NAMES) == len(set(NAMES)), seed
