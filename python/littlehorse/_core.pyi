@@ -412,6 +412,9 @@ def message_in(key: bytes, record: bytes, /) -> tuple[str, bytes] | None:
     """Returns the full name of the message in a whole record of a tree, and that message, NOT masked; None for a record
     that is a part of others."""
 
+def blob_holder(key: bytes, /) -> int:
+    """Returns the number by which blobs know the record with this key as their holder."""
+
 def run_path_of(key: bytes, /) -> list[str]:
     """Returns the ids of the run to which the record of a tree with this key belongs, that of the root first."""
 

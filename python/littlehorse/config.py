@@ -25,6 +25,7 @@ from littlehorse._connection.server_choice import (
     probe_channel,
 )
 from littlehorse._connection.trouble import check_certificates
+from littlehorse._connection.user_agent import USER_AGENT
 from littlehorse.client_interceptors import (
     AsyncStreamStreamMetadataInterceptor,
     AsyncStreamUnaryMetadataInterceptor,
@@ -317,7 +318,7 @@ class LHConfig:
         shared = self._channels.get(("tokens", request), False, None, lambda: OAuthCredentialsProvider(*request))
         return shared.wrapped  # type: ignore[no-any-return]
 
-    def _channel_options(self, target: str) -> list[tuple[str, int]]:
+    def _channel_options(self, target: str) -> list[tuple[str, int | str]]:
         # Newer versions of gRPC ignore the keepalive timeout, and wait a minute unless `ping_timeout_ms` is set. That
         # applies to all pings, even during a call, so our default would close connections to a server that is only
         # slow. It is therefore set only if the user has chosen a timeout.
@@ -325,6 +326,7 @@ class LHConfig:
         return [
             *([("grpc.http2.ping_timeout_ms", self.grpc_keepalive_timeout_ms)] if has_timeout else []),
             *proxies.channel_options(target),
+            USER_AGENT,
             ("grpc.keepalive_time_ms", self.grpc_keepalive_time_ms),
             ("grpc.keepalive_timeout_ms", self.grpc_keepalive_timeout_ms),
             ("grpc.keepalive_permit_without_calls", 1),

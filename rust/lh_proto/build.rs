@@ -114,7 +114,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.boxed(".lhinternal.RunHistory.signed_values").boxed(".lhinternal.RunHistory.successor");
     config.boxed(".lhinternal.RunHistory.predecessor").boxed(".lhinternal.RunWf.predecessor");
     config.boxed(".lhinternal.RunRecord.kept_signature").boxed(".lhinternal.RunRecord.signature_ledger");
-    config.boxed(".lhinternal.RunRecord.legal_holds");
+    config.boxed(".lhinternal.RunRecord.legal_holds").boxed(".lhinternal.RunRecord.blob");
     for message in ["RunHistory", "RunWf", "RerunWfRun"] {
         config.boxed(format!(".lhinternal.{message}.unsampled_trace"));
     }

@@ -179,6 +179,10 @@ class Connection:
         """Sleeps."""
         time.sleep(seconds)
 
+    def call_blocking(self, function: Callable[[], T]) -> T:
+        """Returns the result of a function that blocks."""
+        return function()
+
     def close(self) -> None:
         """Ends all waits. Closes the connection, unless its config was given by the caller."""
         self.waits.closings += 1
@@ -296,6 +300,10 @@ class AsyncConnection:
     async def sleep(self, seconds: float) -> None:
         """Sleeps."""
         await asyncio.sleep(seconds)
+
+    async def call_blocking(self, function: Callable[[], T]) -> T:
+        """Returns the result of a function that blocks, which runs in a thread."""
+        return await asyncio.to_thread(function)
 
     async def close(self) -> None:
         """Ends all waits. Closes the connection, unless its config was given by the caller."""

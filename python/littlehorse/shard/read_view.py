@@ -12,6 +12,8 @@ from littlehorse.shard.keyring import ValueCipher
 # Number of entries that a scan of a view reads ahead: few at first, since most searches need few.
 READ_AHEAD_MIN = 16
 READ_AHEAD_MAX = 512
+# Size of the values after which it reads no further ahead. A chunk of a blob has this size, and most scans skip those.
+READ_AHEAD_BYTES = 256 << 10
 # Processor time of one read of a view from which it has probably passed many deletions; a usual one takes a tenth.
 SLOW_READ_SECONDS = 0.002
 
@@ -59,7 +61,11 @@ class ReadView:
         if time.monotonic() > self._until():
             raise TimeoutError
         began = time.thread_time()
-        found = list(itertools.islice((entries or entries_of)(self._raise, self._cursor, start, end), limit))
+        found, size = [], 0
+        for entry in itertools.islice((entries or entries_of)(self._raise, self._cursor, start, end), limit):
+            found.append(entry)
+            if (size := size + len(entry[1])) >= READ_AHEAD_BYTES:
+                break
         self.has_slow_read |= time.thread_time() - began > SLOW_READ_SECONDS
         return found
 

@@ -20,6 +20,8 @@ import grpc
 
 import littlehorse.worker.settings as settings
 from littlehorse._connection.admin.key_proofs import call_options
+from littlehorse._values.files.server import ConfiguredBlobs
+from littlehorse._values.files.stores import current_store
 from littlehorse.config import LHConfig
 from littlehorse.logs import Log
 from littlehorse.model.object_id_pb2 import TaskDefId
@@ -132,6 +134,7 @@ class LHTaskWorker:
         """
         self._loop = asyncio.get_running_loop()
         self._log.log(self._routine_level, "starting")
+        current_store.set(ConfiguredBlobs(self._config))
         isolate_forks()
         contain_exits(self._loop)
         try:

@@ -4,8 +4,8 @@
 //! that the same state, stamp and command always give the same effects.
 
 use crate::{
-    Command, Effects, MachineVersion, Rejection, Reply, Stamp, State, change_feed, command, internal::command::Kind,
-    outbox, read::response_size::fit_wf_run, value, version::COUNTED_CHANGES,
+    Command, Effects, MachineVersion, Rejection, Reply, Stamp, State, blobs::holders, change_feed, command,
+    internal::command::Kind, outbox, read::response_size::fit_wf_run, value, version::COUNTED_CHANGES,
 };
 
 /// Applies one command of a batch. A rejected command leaves the state unchanged and sets only `reply`.
@@ -37,7 +37,7 @@ pub fn apply(state: &mut State, stamp: &Stamp, command: &Command) -> Effects {
     effects
 }
 
-/// Executes one command, and records its changes in the tenant's feed.
+/// Executes one command, updates the holders of blobs, and records its changes in the tenant's feed.
 ///
 /// # Errors
 /// The rejection of an invalid command.
@@ -48,11 +48,19 @@ pub(crate) fn execute(
     effects: &mut Effects,
 ) -> Result<Reply, Rejection> {
     change_feed::start_command(state, stamp, &command.tenant);
+    let named_blobs = holders::begin(state, command, MachineVersion::from_stamp(stamp));
+    let is_new_message = !named_blobs.is_empty() && command::receive_message::is_new(state, command);
     let outcome = match &command.kind {
         Some(_) if !state.has_tree_of(command) => Err(command::tree_has_moved()),
         Some(kind) => command::behavior(kind).apply(state, stamp, &command.tenant, effects),
         None => Err(command::empty_command()),
     };
+    if outcome.is_ok() {
+        holders::settle(state, command, &named_blobs, effects);
+    }
+    if is_new_message {
+        holders::on_message_used(state, command, effects);
+    }
     change_feed::finish_command(state, stamp, &command.tenant, outcome.as_ref().ok());
     outcome
 }

@@ -156,6 +156,7 @@ pub fn of_run(run: &Run) -> BTreeMap<Vec<u8>, Vec<u8>> {
         }
         TreeRecord::KeptSignature(kept) => return signatures::index::of_kept(run, kept).into_iter().collect(),
         TreeRecord::LegalHolds(holds) => return crate::legal_holds::index_entries(run, holds).into_iter().collect(),
+        TreeRecord::Blob(blob) => return crate::blobs::index_entry(run, blob).into_iter().collect(),
         TreeRecord::SignatureLedger(_) | TreeRecord::HeldItem(_) => return entries,
     }
     let start_ms = run.wf_run.start_time.as_ref().map(milliseconds).unwrap_or_default();

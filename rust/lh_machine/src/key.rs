@@ -96,6 +96,8 @@ const KIND_CHECKPOINT: u8 = 0x04;
 const KIND_WORKFLOW_EVENT: u8 = 0x05;
 /// Large value of a run: number u32.
 const KIND_LARGE_VALUE: u8 = 0x06;
+/// Chunk of a blob, whose record (root id `///ID`) is stored as a run: number u32.
+const KIND_BLOB_CHUNK: u8 = 0x07;
 
 /// Initial capacity of a key: enough for a tenant, an id of 32 digits, a name and some numbers.
 const KEY_BYTES_INITIAL: usize = 96;
@@ -262,6 +264,18 @@ pub fn large_value(run: &[u8], number: u32) -> Vec<u8> {
     key
 }
 
+/// Returns the key of a chunk of the blob whose record has the key `blob`.
+pub fn blob_chunk(blob: &[u8], number: u32) -> Vec<u8> {
+    let mut key = beside_run(blob, KIND_BLOB_CHUNK);
+    key.extend_from_slice(&number.to_be_bytes());
+    key
+}
+
+/// Returns whether the run with the key `upper` is an ancestor of the record with the key `lower`.
+pub fn is_above(upper: &[u8], lower: &[u8]) -> bool {
+    upper != lower && upper.split_last().is_some_and(|(_, path)| lower.starts_with(path)) && is_run(lower)
+}
+
 /// Reads a [`large_value`] key: the number.
 pub fn parse_large_value(key: &[u8]) -> Option<u32> {
     let (kind, rest) = kind_in_tree(key)?;
@@ -299,7 +313,8 @@ pub fn is_run(key: &[u8]) -> bool {
 /// Returns whether the record with this key belongs to the run with the key `run` itself, not to a run below it.
 pub fn belongs_to_run(key: &[u8], run: &[u8]) -> bool {
     let rest = run.split_last().and_then(|(_, path)| key.strip_prefix(path));
-    let kinds = [KIND_ARCHIVED_PART, KIND_NODE, KIND_CHECKPOINT, KIND_WORKFLOW_EVENT, KIND_LARGE_VALUE];
+    let kinds =
+        [KIND_ARCHIVED_PART, KIND_NODE, KIND_CHECKPOINT, KIND_WORKFLOW_EVENT, KIND_LARGE_VALUE, KIND_BLOB_CHUNK];
     rest.and_then(<[u8]>::first).is_some_and(|kind| kinds.contains(kind))
 }
 
@@ -319,7 +334,7 @@ fn kind_in_tree(key: &[u8]) -> Option<(u8, &[u8])> {
     let mut rest = read_text(key.strip_prefix(&[TABLE_TREE])?, |_| {})?;
     loop {
         match *rest.first()? {
-            kind @ KIND_ARCHIVED_PART..=KIND_LARGE_VALUE => return Some((kind, &rest[1..])),
+            kind @ KIND_ARCHIVED_PART..=KIND_BLOB_CHUNK => return Some((kind, &rest[1..])),
             _ => rest = read_text(rest, |_| {})?,
         }
     }
@@ -566,6 +581,8 @@ pub enum IndexKind {
     LegalHold = 81,
     /// WfRuns without a parent that a person has started: the name, and `open` (time = start) or `ended` (time = end).
     Case = 90,
+    /// Blobs that have lost their last holder, without components; time = 0.
+    ReleasedBlob = 100,
 }
 
 /// Returns the prefix of the index entries with these text components.
@@ -589,10 +606,11 @@ fn index_before(tenant: &str, kind: IndexKind, components: &[&str], rest: usize)
 impl IndexKind {
     /// All kinds.
     #[rustfmt::skip]
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::WfRun, Self::TaskRun, Self::Variable, Self::Child, Self::ExternalEventNode, Self::ExternalEvent,
         Self::WorkflowEvent, Self::CorrelatedEvent, Self::UserTaskRun, Self::ScheduledWfRun, Self::Title,
         Self::FailedHandler, Self::RunValue, Self::Signature, Self::LegalHold, Self::TakenEvents, Self::Case,
+        Self::ReleasedBlob,
     ];
 
     /// Returns the number of text components before the time in its keys.
@@ -602,7 +620,7 @@ impl IndexKind {
             Self::WfRun | Self::TaskRun | Self::ExternalEventNode | Self::ExternalEvent | Self::CorrelatedEvent => 2,
             Self::Signature | Self::Case => 2,
             Self::TakenEvents => 1,
-            Self::LegalHold => 0,
+            Self::LegalHold | Self::ReleasedBlob => 0,
             Self::Variable | Self::RunValue | Self::UserTaskRun => 3,
         }
     }

@@ -15,6 +15,7 @@
 #![forbid(unsafe_code)]
 
 pub mod apply;
+pub mod blobs;
 mod calls;
 pub mod change_feed;
 pub mod check;

@@ -7,6 +7,7 @@ use prost::Message as _;
 
 use crate::{
     Command, Effects, OutboxMessage, State,
+    blobs::holders,
     internal::{self, command::Kind, receive_message::Message},
     key,
     mutants::{self, Mutant},
@@ -40,20 +41,25 @@ pub(crate) fn send_parked(state: &mut State, effects: &mut Effects) {
             TreeLocation::At(shard) => shard,
             TreeLocation::Frozen => PARKED,
         };
-        let Some(Kind::ReceiveMessage(internal::ReceiveMessage { message: Some(message), .. })) = command.kind else {
+        let Some(Kind::ReceiveMessage(internal::ReceiveMessage { message: Some(message), .. })) = &command.kind else {
             continue;
         };
-        send(state, target_shard, &command.tenant, message, effects);
+        send(state, target_shard, &command.tenant, message.clone(), effects);
+        holders::on_message_used(state, &command, effects);
     }
 }
 
-/// Sends a message of this run shard. Returns its sequence.
+/// Sends a message of this run shard, which holds the blobs that it names until it is applied. Returns its sequence.
 pub(crate) fn send(state: &mut State, target_shard: u32, tenant: &str, message: Message, effects: &mut Effects) -> u64 {
     state.applied.outbox_sequence += 1;
     let sequence = state.applied.outbox_sequence;
     let message = internal::ReceiveMessage { source_shard: state.config.shard, sequence, message: Some(message) };
     let command = Command { tenant: tenant.to_owned(), kind: Some(Kind::ReceiveMessage(message)) };
+    let holds = holders::changes_of_message(state, &command, false);
     enqueue(state, target_shard, sequence, command, effects);
+    for hold in holds {
+        send(state, hold.target_shard, &hold.tenant, hold.message, effects);
+    }
     sequence
 }
 

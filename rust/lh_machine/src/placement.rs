@@ -110,7 +110,7 @@ pub fn schedule_root(id: &str) -> String {
 
 /// Returns whether a root id is that of a ScheduledWfRun.
 pub fn is_schedule(root: &str) -> bool {
-    root.starts_with('/') && permit_pool(root).is_none()
+    root.starts_with('/') && !root.starts_with("//")
 }
 
 /// Returns the text that stands for the root id in the keys of a permit pool. It differs from the root id of every
@@ -121,7 +121,12 @@ pub fn permit_root(pool: &str) -> String {
 
 /// Returns the permit pool with this root id.
 pub fn permit_pool(root: &str) -> Option<&str> {
-    root.strip_prefix("//")
+    root.strip_prefix("//").filter(|pool| !pool.starts_with('/'))
+}
+
+/// Returns the text that stands for the root id in the keys of a blob. No permit pool's name begins with a slash.
+pub fn blob_root(id: &[u8]) -> String {
+    id.iter().fold("///".to_owned(), |root, byte| root + &format!("{byte:02x}"))
 }
 
 #[cfg(test)]

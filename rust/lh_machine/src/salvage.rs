@@ -81,6 +81,7 @@ impl<'a> Salvage<'a> {
         let run = id.split('/').next().unwrap_or_default();
         Some(match kind {
             IndexKind::WfRun | IndexKind::Child | IndexKind::Title | IndexKind::Case => format!("WfRun {id}"),
+            IndexKind::ReleasedBlob => return None,
             IndexKind::ScheduledWfRun => format!("schedule {id}"),
             IndexKind::CorrelatedEvent => format!("correlated event {id}"),
             _ => format!("{PARTS}{run}"),

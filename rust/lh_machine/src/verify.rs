@@ -107,7 +107,7 @@ impl<'a> StoreVerifier<'a> {
             Some(&key::TABLE_TREE) if key::is_run(key) => self.run(key, value),
             Some(&key::TABLE_TREE) if key::is_workflow_event(key) => self.thrown(key, value),
             Some(&key::TABLE_TREE) if key::parse_large_value(key).is_some() => self.large_value(key),
-            // A checkpoint. Its TaskRun has the number of checkpoints, not their contents.
+            // A checkpoint or a chunk. Its TaskRun or its blob knows that it exists, but not its contents.
             Some(&key::TABLE_TREE) => self.found(key, &[]),
             Some(&key::TABLE_INDEX) => {
                 self.counts.index_entries += 1;
@@ -316,6 +316,8 @@ pub(crate) fn derived_entries(run: &Run) -> Vec<(Vec<u8>, Vec<u8>)> {
     if run.armed_ms != 0 {
         entries.push((key::timer(run.armed_ms, &run.tenant, &run.id()), Vec::new()));
     }
+    let chunks = run.kind.blob().into_iter().flat_map(|blob| crate::blobs::chunk_keys(&run.key, blob));
+    entries.extend(chunks.map(|key| (key, Vec::new())));
     for (node_ref, record) in &run.nodes {
         let node = (TaskRunRef::node(*node_ref), record.task_run.as_ref().zip(record.task_state.as_ref()));
         let reminders = record.reminders.iter().map(|reminder| {

@@ -331,6 +331,13 @@ pub fn run_path_of(key: &[u8]) -> PyResult<Vec<String>> {
     index::run_path_of(key).ok_or_else(|| PyValueError::new_err("the key is not that of a record of a tree"))
 }
 
+/// Returns the number by which blobs know the record with this key as their holder.
+#[pyfunction]
+#[pyo3(signature = (key, /))]
+pub fn blob_holder(key: &[u8]) -> u64 {
+    lh_machine::blobs::holders::holder_of(key)
+}
+
 /// Returns the prefixes of every WfSpec in the store of a run shard that a run of this name can be bound to: the
 /// versions of the name, and the deleted ones of all names.
 #[pyfunction]

@@ -44,11 +44,12 @@ mod _core {
             recorder::{WhileRecording, recorded_ids, set_recording},
         },
         keys::{
-            archived_part_keys, change_key, change_retention_key, counts_prefix, current_minute_key, index_prefix,
-            index_value, insert_large_values, is_masked_in, join_run_record, large_value_keys, message_in, meta_key,
-            meta_prefix, metrics_prefix, node_key, node_runs_in, parse_counts_key, parse_meta_key, present_values,
-            rerun_links, routes, run_excerpt, run_key, run_path_of, run_row, schedule_key, schedule_row, shard_of,
-            stored_run_shards, trees_prefix, variable_in, wf_spec_prefixes, write_run_shards,
+            archived_part_keys, blob_holder, change_key, change_retention_key, counts_prefix, current_minute_key,
+            index_prefix, index_value, insert_large_values, is_masked_in, join_run_record, large_value_keys,
+            message_in, meta_key, meta_prefix, metrics_prefix, node_key, node_runs_in, parse_counts_key,
+            parse_meta_key, present_values, rerun_links, routes, run_excerpt, run_key, run_path_of, run_row,
+            schedule_key, schedule_row, shard_of, stored_run_shards, trees_prefix, variable_in, wf_spec_prefixes,
+            write_run_shards,
         },
         log_copy::{
             DirectoryLock, LogPin, carry_over_votes, copied_ms, copy_log, inspect_stopped, is_copied_in_use,

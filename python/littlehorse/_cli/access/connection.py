@@ -36,6 +36,7 @@ from littlehorse._connection.server_choice import (
     probe_channel,
 )
 from littlehorse._connection.trouble import check_certificates, has_no_leader
+from littlehorse._connection.user_agent import USER_AGENT
 from littlehorse._runs.fallback.refusals import refusal_reason
 from littlehorse.client_interceptors import OAuthCredentialsProvider, retry_delay_seconds
 from littlehorse.model import LittleHorseStub, StructDef, StructDefId
@@ -164,7 +165,7 @@ class Connection:
     def _channel(self) -> grpc.Channel:
         """The channel. It opens on first use, as some commands need none. Raises CliError for invalid certificates."""
         address = self.settings.address
-        options = [("grpc.max_receive_message_length", REPLY_BYTES_MAX), *proxies.channel_options(address)]
+        options = [("grpc.max_receive_message_length", REPLY_BYTES_MAX), USER_AGENT, *proxies.channel_options(address)]
         options.append(("grpc.max_reconnect_backoff_ms", 1000 * _RECONNECT_SECONDS))
         if self.settings.is_tls:
             channel = grpc.secure_channel(address, credentials(self.settings), options)

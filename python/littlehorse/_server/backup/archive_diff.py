@@ -20,7 +20,7 @@ from littlehorse._server.backup.restore.single import restore
 from littlehorse._server.search.run_index import whole_record
 from littlehorse._server.storage.data_copy import open_stores
 from littlehorse._server.storage.data_dir import DataDir
-from littlehorse._server.storage.tree_keys import TREES, TREES_END, tree_id
+from littlehorse._server.storage.tree_keys import TREES, TREES_END, tree_id, without_blobs
 from littlehorse.model import NodeRun, Variable, WfRun
 from littlehorse.shard.scan import View
 
@@ -104,7 +104,7 @@ class _SideRecord(NamedTuple):
 
 
 def _records(side: int, view: View) -> Iterator[_SideRecord]:
-    for key, value in view.scan(TREES, TREES_END):
+    for key, value in without_blobs(view, TREES, TREES_END):
         yield _SideRecord(key, side, view, value)
 
 

@@ -15,6 +15,7 @@ from littlehorse._server.errors import Code, RpcError
 from littlehorse._server.internal.command_pb2 import Command, DigestMaskedValues
 from littlehorse._server.search.store_views import open_stores
 from littlehorse._server.services import Services
+from littlehorse._server.storage.tree_keys import without_blobs
 from littlehorse.model import WfRunId
 
 MACHINE_VERSION = 23
@@ -77,7 +78,7 @@ class MaskedValues:
     def _record_keys(self, shard: int, start: bytes, end: bytes) -> list[bytes]:
         others = [other for other in range(len(self._services.stores)) if other != shard]
         with open_stores(self._services, is_exact=False, without=others) as views:
-            return [key for key, _ in itertools.islice(views[shard].scan(start, end), RECORDS_PER_STEP)]
+            return [key for key, _ in itertools.islice(without_blobs(views[shard], start, end), RECORDS_PER_STEP)]
 
     def _hand_out(self, tenant: str, shard: int, record_keys: list[bytes]) -> None:
         paths = dict.fromkeys(tuple(path) for key in record_keys if (path := self._services.keys.run_path_of(key)))

@@ -64,6 +64,7 @@ class Index(IntEnum):
     SIGNATURE = 80
     LEGAL_HOLD = 81
     CASE = 90
+    RELEASED_BLOB = 100
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,6 +18,7 @@ from typing import Any
 from littlehorse._values.compiled.converters import converter_for
 from littlehorse._values.converter import ValueMismatch
 from littlehorse._values.converter.json_values import is_record
+from littlehorse._values.files.content import stored_field
 from littlehorse._values.notes.annotations import AnyArgument, declared_type, is_passable
 from littlehorse._values.passing.conditions import has_validators, require_bounds
 from littlehorse._values.passing.differences import SEQUENCES, SETS, field_names
@@ -199,6 +200,6 @@ def _has_mock(value: Any, seen: set[int]) -> bool:
     if isinstance(value, (mock.NonCallableMock, type(mock.sentinel.any))):
         return True
     if is_record(value):
-        return any(_has_mock(getattr(value, name, None), seen) for name in field_names(value.__class__) or ())
+        return any(_has_mock(stored_field(value, name, None), seen) for name in field_names(value.__class__) or ())
     parts = value.values() if isinstance(value, Mapping) else value if isinstance(value, SEQUENCES + SETS) else ()
     return any(_has_mock(part, seen) for part in parts)

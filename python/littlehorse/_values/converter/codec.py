@@ -18,6 +18,7 @@ from uuid import UUID
 from google.protobuf.json_format import ParseDict, ParseError
 
 from littlehorse._values.converter.json_values import TEXT_WRITERS, duration_of
+from littlehorse._values.files.name import blob_named
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.object_id_pb2 import WfRunId
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
@@ -226,6 +227,8 @@ class BytesCodec(TypeCodec):
         try:
             return base64.b64decode(data, validate=True)
         except (TypeError, ValueError) as error:
+            if blob_named(data):
+                raise ValueMismatch("is an uploaded file, which only a durable.File can take") from None
             raise ValueMismatch(f"{data!r} is not base64 text") from error
 
     def matches(self, data: object) -> bool:
@@ -233,6 +236,13 @@ class BytesCodec(TypeCodec):
 
     def classes(self) -> tuple[type, ...]:
         return (bytes,)
+
+
+class FileContentCodec(BytesCodec):
+    """The content of a `File`: bytes, or the name of a blob, which stays a text."""
+
+    def from_json(self, data: Any) -> object:
+        return data if blob_named(data) else super().from_json(data)
 
 
 class WfRunIdCodec(TypeCodec):

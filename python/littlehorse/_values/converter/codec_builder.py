@@ -28,6 +28,7 @@ from littlehorse._values.converter.codec import (
     BytesCodec,
     ChoiceCodec,
     DatetimeCodec,
+    FileContentCodec,
     FloatCodec,
     IntCodec,
     JsonCodec,
@@ -54,6 +55,7 @@ from littlehorse._values.converter.reflection import (
     unwrapped,
 )
 from littlehorse._values.converter.unions import UnionCodec
+from littlehorse._values.files.content import CONTENT, FileContent
 from littlehorse.lh_struct import fields_of, is_lh_struct
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.object_id_pb2 import WfRunId
@@ -185,6 +187,8 @@ class CodecBuilder:
         return list(hints if is_typeddict(kind) else record_fields(kind))
 
     def _record_field(self, codec: ObjectCodec, name: str, annotation: object) -> TypeCodec:
+        if name == CONTENT and issubclass(codec.kind, FileContent):
+            return FileContentCodec()
         has_own_rules = isinstance(codec, (PydanticCodec, StructCodec))
         return self._field_with_own_rules(name, annotation) if has_own_rules else self._field(name, annotation)
 

@@ -18,6 +18,7 @@ from uuid import UUID
 from google.protobuf.json_format import MessageToDict
 
 from littlehorse._values.classes import is_pydantic_model, record_fields
+from littlehorse._values.files.content import stored_field
 from littlehorse.model.object_id_pb2 import WfRunId
 
 _DIGITS_AS_ZEROS = bytes.maketrans(b"123456789", b"0" * 9)
@@ -132,7 +133,7 @@ def _step_of(cls: type) -> Callable[[Any], Any]:
         return lambda value: value.model_dump(mode="json", round_trip=True)
     if dataclasses.is_dataclass(cls):
         names = list(record_fields(cls))
-        return lambda value: {name: getattr(value, name) for name in names}
+        return lambda value: {name: stored_field(value, name) for name in names}
     return _attributes
 
 

@@ -29,12 +29,14 @@ from littlehorse._values.classes import (
 )
 from littlehorse._values.converter import ValueMismatch
 from littlehorse._values.converter.as_sent import is_skipped, private_defaults
+from littlehorse._values.files.content import stored_field
 from littlehorse._values.libraries import ORM
 from littlehorse._values.notes.format import NOT_FINITE
 from littlehorse._values.registry import encoding_of
 from littlehorse._values.registry.hooks import orm
 from littlehorse.lh_struct import is_lh_struct
 
+_MISSING = object()
 _TYPE_ERRORS = ("_type", "_parsing", "missing", "literal_error", "enum", "extra_forbidden", "int_from_float")
 _OTHER_TYPE_ERRORS = ("union_tag_invalid", "union_tag_not_found", "is_instance_of", "finite_number", "none_required")
 """Pydantic's errors for a value of another type, as opposed to one that breaks a bound or a validator."""
@@ -97,7 +99,8 @@ def fields_of(record: object) -> dict[str, Any]:
     if not has_declared_fields(cls):
         return attributes_of(record)
     if not is_pydantic_model(cls):
-        return {name: getattr(record, name) for name in declared_fields(cls) if hasattr(record, name)}
+        fields = {name: stored_field(record, name, _MISSING) for name in declared_fields(cls)}
+        return {name: value for name, value in fields.items() if value is not _MISSING}
     own = record.__dict__
     if is_row_class(cls):
         own = own | orm().columns_of(record)
@@ -178,7 +181,7 @@ def add_missing_defaults(record: object) -> None:
     cls = type(record)
     is_model = is_pydantic_model(cls)
     for name, field in declared_fields(cls).items():
-        has_value = name in record.__dict__ if is_model else hasattr(record, name)
+        has_value = name in record.__dict__ if is_model else stored_field(record, name, _MISSING) is not _MISSING
         if has_value or (is_row_class(cls) and name in orm().expired_columns(record)):
             continue
         if not field.is_required:

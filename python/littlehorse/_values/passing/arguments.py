@@ -18,6 +18,7 @@ from littlehorse._values.converter.containers import DictCodec, ListCodec, Tuple
 from littlehorse._values.converter.json_values import is_record
 from littlehorse._values.converter.records import RecordCodec
 from littlehorse._values.converter.unions import UnionCodec
+from littlehorse._values.files.content import stored_field
 from littlehorse._values.notes.annotations import full_codec_for
 from littlehorse.model.common_enums_pb2 import VariableType
 
@@ -66,7 +67,7 @@ def _received(value: object, codec: TypeCodec, is_native: bool) -> object:
     if isinstance(codec, RecordCodec) and type(value) is codec.kind and dataclasses.is_dataclass(value):
         record = copy.copy(value)  # without its constructor, which has run before
         for name, field in codec.fields.items():
-            object.__setattr__(record, name, part(getattr(value, name), field))
+            object.__setattr__(record, name, part(stored_field(value, name), field))
         return record
     if type(value) in _JSON_CLASSES:
         with contextlib.suppress(ValueMismatch):  # a run reports it

@@ -13,6 +13,7 @@ from littlehorse._values.converter.codec import JsonCodec
 from littlehorse._values.converter.containers import DictCodec, ListCodec, TupleCodec
 from littlehorse._values.converter.records import RecordCodec
 from littlehorse._values.converter.unions import UnionCodec
+from littlehorse._values.files.content import stored_field
 from littlehorse.model.type_definition_pb2 import VariableValue
 
 
@@ -52,7 +53,7 @@ def _with_numbers(value: object, codec: TypeCodec | None) -> object:
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         record = value
         for name, field in getattr(_codec(type(value)), "fields", {}).items():
-            if (part := _with_numbers(getattr(value, name), field)) is not getattr(value, name):
+            if (part := _with_numbers(given := stored_field(value, name), field)) is not given:
                 object.__setattr__(record := copy.copy(record), name, part)
         return record
     if isinstance(value, dict):

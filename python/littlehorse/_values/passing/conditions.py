@@ -36,6 +36,7 @@ from littlehorse._values.converter.reflection import (
     members_of,
     unqualified,
 )
+from littlehorse._values.files.content import stored_field
 from littlehorse._values.notes.annotations import is_passable
 from littlehorse._values.notes.derived import is_described_by_metadata
 
@@ -383,7 +384,7 @@ def _apply_to_fields(steps: dict[Any, Step], value: Any) -> object:
     if isinstance(value, (list, tuple)):
         given: dict[Any, Any] = dict(enumerate(value))
     else:
-        given = value if isinstance(value, dict) else {name: getattr(value, name, None) for name in fields}
+        given = value if isinstance(value, dict) else {name: stored_field(value, name, None) for name in fields}
     # A finished record cannot tell a given field from its default, which Pydantic does not validate.
     default_of = dict(zip(given, defaults, strict=False))
     parts = ((name, part) for name, part in given.items() if not is_default(part, default_of.get(name, NO_DEFAULT)))

@@ -15,6 +15,7 @@ from littlehorse._text.keys import Key, id_of_key, optional_key_text
 from littlehorse._values.boundaries import ARGUMENT_RULES
 from littlehorse._values.converter import UnsupportedAnnotation
 from littlehorse._values.converter.type_hints import json_value
+from littlehorse._values.files.content import blob_of
 from littlehorse._values.notes.annotations import full_codec_for
 from littlehorse._values.notes.format import notes_around_member, notes_of, notes_of_member, with_notes
 from littlehorse._values.notes.messages import data_of_message
@@ -123,7 +124,8 @@ def _require_type(value: Any, expected: Type, place: str) -> None:
         return
     if not issubclass(type(value), allowed):
         raise ValueError(f"{place} is of the class {type(value).__qualname__}, but must be {expected}")
-    for name, field in known_fields(expected.cls).items() if dataclasses.is_dataclass(value) else ():
+    has_fields = dataclasses.is_dataclass(value) and blob_of(value) is None
+    for name, field in known_fields(expected.cls).items() if has_fields else ():
         _require_type(getattr(value, name), field, f"{expected.cls.__qualname__}.{name}")
     for at, item in enumerate(value.values() if kind is Kind.DICT else value) if parts else ():
         # A tuple of fixed length has a type for each position. Otherwise the last type is that of the items or values.

@@ -11,6 +11,7 @@ from decimal import Decimal
 from typing import Any, NamedTuple
 
 from littlehorse._values.classes import is_pydantic_model, origin_of, record_fields
+from littlehorse._values.files.content import stored_field
 from littlehorse._values.notes.format import UNKNOWN_FIELDS
 from littlehorse.lh_struct import is_lh_struct
 
@@ -103,7 +104,7 @@ def field_names(cls: Any) -> tuple[str, ...] | None:
 def _attributes(before: object, after: object, names: Iterable[str]) -> Iterator[tuple[str, object, object]]:
     """Yields the fields of two records, and the extra fields and private attributes of models."""
     for name in names:
-        yield name, getattr(before, name, MISSING), getattr(after, name, MISSING)
+        yield name, stored_field(before, name, MISSING), stored_field(after, name, MISSING)
     if UNKNOWN_FIELDS in getattr(before, "__dict__", ()):
         yield UNKNOWN_FIELDS, vars(before)[UNKNOWN_FIELDS], getattr(after, "__dict__", {}).get(UNKNOWN_FIELDS, MISSING)
     if hasattr(type(before), "__pydantic_private__"):

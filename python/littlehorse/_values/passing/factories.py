@@ -16,6 +16,7 @@ from littlehorse._values.classes import declared_fields
 from littlehorse._values.converter import TypeCodec
 from littlehorse._values.converter.json_values import is_record, json_text
 from littlehorse._values.converter.unions import WRAPPER, UnionCodec
+from littlehorse._values.files.content import stored_field
 from littlehorse.model.type_definition_pb2 import VariableValue
 
 
@@ -48,7 +49,7 @@ def _complete_json(data: Any, value: Any) -> bool:
     if not (isinstance(data, dict) and is_record(value)):
         is_by_name = isinstance(data, dict) and isinstance(value, dict) and data.keys() == value.keys()
         return sum(map(_complete_json, _items(data), map(value.get, data) if is_by_name else _items(value))) > 0
-    is_changed = sum(_complete_json(part, getattr(value, name, None)) for name, part in data.items()) > 0
+    is_changed = sum(_complete_json(part, stored_field(value, name, None)) for name, part in data.items()) > 0
     for name, again in _omitted(data, value):
         if getattr(value, name) != again:
             data[name], is_changed = json.loads(json_text(getattr(value, name))), True

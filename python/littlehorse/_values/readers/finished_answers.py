@@ -13,6 +13,7 @@ from typing import Any
 from littlehorse._values.classes import is_validated
 from littlehorse._values.converter import json_text
 from littlehorse._values.converter.as_sent import collecting, has_code
+from littlehorse._values.files.content import stored_field
 from littlehorse._values.notes.annotations import full_codec_for
 from littlehorse._values.notes.format import Kind, decode_notes, encode_notes, notes_of
 from littlehorse._values.notes.records import objects_in
@@ -48,7 +49,7 @@ def _changed_keys(answer: object, omitted: Collection[str]) -> list[str]:
         return []
     names = {name: name for name in dumped_names(cls)} | {key: name for name, key in dumped_names(cls).items()}
     fields = {key: names[key] for key in data if key in names}
-    return [key for key, it in fields.items() if not is_same_answer(getattr(before, it), getattr(again, it))]
+    return [key for key, it in fields.items() if not is_same_answer(stored_field(before, it), stored_field(again, it))]
 
 
 def changed_answers(answer: object) -> list[str]:

@@ -19,9 +19,10 @@ from typing import Any
 from littlehorse._text.definition_names import folded_name
 from littlehorse._text.json_numbers import WrittenFloat, write_json
 from littlehorse._values.converter import ValueMismatch
-from littlehorse._values.converter.json_schema import ALIASES, UNCHECKED, WRAPPED, Schema
+from littlehorse._values.converter.json_schema import ALIASES, STREAMED, UNCHECKED, WRAPPED, Schema
 from littlehorse._values.converter.json_values import require_supported
 from littlehorse._values.converter.unions import WRAPPER
+from littlehorse._values.files.name import BlobName, blob_named
 from littlehorse._values.readers.json_text import read_json
 from littlehorse.model import VariableType, VariableValue
 
@@ -293,16 +294,18 @@ def with_converted_files(
     format: str,
     convert: Callable[[bytes], object],
     refuses_texts: bool = False,
+    convert_blob: Callable[[BlobName], object] = str,
 ) -> Any:
     """Returns JSON in which `convert` has replaced the base64 of each text whose schemas have only this format.
 
-    With `refuses_texts`, it raises ValueMismatch if such a text is no base64.
+    With `refuses_texts`, it raises ValueMismatch if such a text is no base64. `convert_blob` replaces the name of
+    an uploaded file's blob.
     """
     members = [member for schema in schemas for member in members_of(schema, root)]
 
     def part(name: str | int, inner: object) -> object:
         inner_schemas = [schema for member in members for schema in parts_at(member, name)]
-        return with_converted_files(inner, inner_schemas, root, format, convert, refuses_texts)
+        return with_converted_files(inner, inner_schemas, root, format, convert, refuses_texts, convert_blob)
 
     if isinstance(content, dict):
         return {name: part(name, inner) for name, inner in content.items()}
@@ -310,6 +313,8 @@ def with_converted_files(
         return [part(position, inner) for position, inner in enumerate(content)]
     formats = {member.get("format") for member in members if member.get("type") == "string"}
     if isinstance(content, str) and formats == {format}:
+        if (blob := blob_named(content)) and any(member.get(STREAMED) for member in members):
+            return convert_blob(blob)
         with suppress(ValueError):  # any other text, such as a mask, stays as it is
             return convert(base64.b64decode(content, altchars=b"-_", validate=True))
         if refuses_texts:

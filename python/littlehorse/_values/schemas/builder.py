@@ -58,6 +58,7 @@ from littlehorse._values.converter.json_schema import (
     MEMBERS,
     OWN_DEFAULTS,
     PARTIAL,
+    STREAMED,
     STRIPPED,
     UNCHECKED,
     Schema,
@@ -74,6 +75,7 @@ from littlehorse._values.converter.reflection import (
     row_of,
     unqualified,
 )
+from littlehorse._values.files.content import CONTENT, FileContent
 from littlehorse._values.notes.files import has_base64_files
 from littlehorse._values.passing.answers import writable_answer
 from littlehorse._values.passing.conditions import flattened, is_field_info
@@ -270,16 +272,18 @@ class SchemaBuilder:
         is_record = is_pydantic_model(cls) or is_typeddict(cls) or dataclasses.is_dataclass(cls)
         if not (is_named_tuple(cls) or is_record) or is_lh_struct(cls):  # a StructDef describes its own values
             return {}
-        if cls not in self._names:
+        # The model around a file decides how its bytes are written.
+        key = (cls, json.dumps(self._single(bytes))) if issubclass(cls, FileContent) else cls
+        if key not in self._names:
             try:
                 hints = {} if is_validated(cls) else hints_of(cls)
             except UnsupportedAnnotation:  # only the model around it can resolve them
                 return {}
             name = re.sub("[^A-Za-z0-9_]", "_", cls.__name__)
-            name = self._names[cls] = f"{name}-{len(self._names)}" if name in self._definitions else name
+            name = self._names[key] = f"{name}-{len(self._names)}" if name in self._definitions else name
             self._definitions[name] = {}  # the class may contain itself
             self._definitions[name] = {"title": cls.__name__, **self._definition(cls, hints)}
-        return {"$ref": f"#/$defs/{self._names[cls]}"}
+        return {"$ref": f"#/$defs/{self._names[key]}"}
 
     def _definition(self, cls: type, hints: dict[str, object]) -> Schema:
         if is_validated(cls):
@@ -314,6 +318,7 @@ class SchemaBuilder:
             properties[name] = {key: it for key, it in schema.items() if field.parameter or key != "default"}
             aliases = [[it] for it in all_aliases_of(cls, field)]
             properties[name] |= {ALIASES: aliases} if aliases else {}
+            properties[name] |= {STREAMED: True} if name == CONTENT and issubclass(cls, FileContent) else {}
             properties[name] |= {} if field.parameter else {"readOnly": True}
             required += [name] if field.parameter and field.is_required else []
         return _record(properties, required)

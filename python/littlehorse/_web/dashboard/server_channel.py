@@ -10,6 +10,7 @@ import grpc
 from littlehorse._connection.admin.client import AdminClient
 from littlehorse._connection.channel_clients import ChannelClients
 from littlehorse._connection.proxies import channel_options
+from littlehorse._connection.user_agent import USER_AGENT
 from littlehorse._web.dashboard.response import RequestError
 from littlehorse._web.settings.address import ServerTarget
 from littlehorse.model import LittleHorseStub
@@ -85,6 +86,7 @@ def channel_arguments(target: ServerTarget) -> ChannelArguments:
         ("grpc.use_local_subchannel_pool", 1),
         # Limits the time until a server that was unavailable for long is found again.
         ("grpc.max_reconnect_backoff_ms", 1000),
+        USER_AGENT,
         *channel_options(address),
     ]
     if target.credentials is not None or target.certificate is None:

@@ -16,6 +16,7 @@ from littlehorse._operations.holds import list_holds
 from littlehorse._runs.fallback.names import named_task
 from littlehorse._text.definition_names import definition_name
 from littlehorse._text.run_ids import run_id_of
+from littlehorse._values.files.upload import Source
 from littlehorse.client.asynchronous.bulk_start import CONCURRENCY_DEFAULT, AsyncBulkStart
 from littlehorse.client.asynchronous.completion import AsyncCompletionWait
 from littlehorse.client.asynchronous.named_inputs import scheduled_inputs
@@ -31,6 +32,7 @@ from littlehorse.client.asynchronous.user_task import AsyncForms, AsyncUserTask
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import Conflict, StartsFailed
 from littlehorse.client.events import SentEvent
+from littlehorse.client.files import upload_file
 from littlehorse.client.forms import OPEN, UserTaskStatus
 from littlehorse.client.holds import LegalHold, hold_of
 from littlehorse.client.keys import Key, id_of_key, key_text, user_task_id_of
@@ -56,6 +58,7 @@ from littlehorse.config import LHConfig
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.deploying.job_workflow import register_if_missing
 from littlehorse.durable.limit import Limit
+from littlehorse.durable.values._form_file import File
 from littlehorse.model import (
     ScheduledWfRunId,
     ScheduleWfRequest,
@@ -543,6 +546,24 @@ class AsyncClient:
     def queue(self, task: Task) -> AsyncTaskQueue:
         """Returns the queue of a task, which is given as its function or its name. Sends no request."""
         return AsyncTaskQueue(self._connection, JobCall(task, (), {}, {}, shares_keywords=False).name)
+
+    async def upload(
+        self, source: Source, name: str | None = None, *, on_progress: Callable[[int], None] | None = None
+    ) -> File:
+        """Uploads a file of up to 1 GiB in constant memory, for the input of a run, an event or the answer to a form.
+
+            run = await client.start(review, await client.upload("contract.pdf"))
+
+        The server deletes the file with the last run that has got it, or after a day if none has. Raises OSError if the
+        source cannot be read, ValueError if it is too large, and ClientError.
+
+        Args:
+            source: A path, bytes, or a binary stream, which is read from its position to its end.
+            name: By default, the last part of the path.
+            on_progress: Gets the number of bytes that have been read so far, possibly in another thread.
+        """
+        config = self._connection.config
+        return await self._connection.call_blocking(lambda: upload_file(config, source, name, on_progress))
 
     async def put_limit(self, limit: Limit) -> None:
         """Stores a limit, or replaces the one with its name. It applies immediately, including to waiting work.

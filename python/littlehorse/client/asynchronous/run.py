@@ -34,6 +34,7 @@ from littlehorse._runs.declared.variables import declared_variables
 from littlehorse._runs.fallback.names import is_python, with_titles
 from littlehorse._runs.story import Story, WaitReason, describe_run, fetch_run_data, wait_reasons
 from littlehorse._runs.story.failure_trace import failure_traceback
+from littlehorse._runs.story.outcome import final_failure
 from littlehorse._runs.story.run_data import fetch_failed_steps, fetch_history
 from littlehorse._runs.story.wait_reasons import handled_events
 from littlehorse._text.definition_names import event_name
@@ -65,6 +66,7 @@ from littlehorse.client.events import (
     require_sent,
 )
 from littlehorse.client.failures import failure_of, failure_of_deleted, reasons
+from littlehorse.client.files import with_source
 from littlehorse.client.following import Progress, StepChange
 from littlehorse.client.holds import LegalHold, hold_of
 from littlehorse.client.keys import Key, new_id
@@ -211,6 +213,8 @@ class AsyncRun[R = Any]:
                 traceback = await self._connection.fetch_with(partial(failure_traceback, story=story))
             except NotFound:
                 raise failure_of_deleted(run) from None
+            if (failure := final_failure(story)) and failure.problem and failure.problem.content:
+                with_source(failure.problem.content, self._connection.config)
             raise failure_of(story, await self._exception(), traceback)
         if variable is not None:
             return await self.variable(variable, annotation)
@@ -248,7 +252,7 @@ class AsyncRun[R = Any]:
         if annotation is not Any and has_replaced_fields(variable.value):
             raise MaskedValue(f"Variable {name} of run {self.id} has masked fields. Read it without a type")
         require_shown(variable.value, name, self.id)
-        return read(variable.value, annotation)
+        return read(with_source(variable.value, self._connection.config), annotation)
 
     async def _is_declared_masked(self, name: str) -> bool:
         declared = await self._connection.fetch_with(partial(declared_variables, wf_run_id=self.wf_run_id))
@@ -383,14 +387,14 @@ class AsyncRun[R = Any]:
             await_seconds = min(await_seconds * 2, AWAIT_SECONDS_MAX)
             with wait, suppress(TimedOut):
                 thrown = await self._connection.call(self._connection.rpcs.AwaitWorkflowEvent, request, seconds)
-                return read(thrown.content, annotation)
+                return read(with_source(thrown.content, self._connection.config), annotation)
             run = await self._connection.persist(wait, self._fetch)
             if run.status in ENDS:  # it may have thrown the event between the two calls
                 try:
                     thrown = await self._read(wait, self._connection.rpcs.GetWorkflowEvent, first)
                 except NotFound:
                     raise Conflict(f"Run {self.id} ended without the event {name}") from None
-                return read(thrown.content, annotation)
+                return read(with_source(thrown.content, self._connection.config), annotation)
             if time.monotonic() >= end:
                 raise await self._timeout_error(run, f"has not thrown {name}", timeout)
 
@@ -414,7 +418,7 @@ class AsyncRun[R = Any]:
             new = await self._connection.persist(wait, new_events, self._connection, self.wf_run_id, seen)
             for event in new:
                 if name is None or event_name(name) == event.id.workflow_event_def_id.name:
-                    content = read(event.content, annotation)
+                    content = read(with_source(event.content, self._connection.config), annotation)
                     yield Event(name or event.id.workflow_event_def_id.name, content, moment(event.created_at))
             if is_complete:
                 return

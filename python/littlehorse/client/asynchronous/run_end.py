@@ -22,6 +22,7 @@ from littlehorse._definitions.spec_schemas import schemas_of
 from littlehorse._runs.fallback.names import named_task
 from littlehorse.client.connection import CALL_SECONDS, AsyncConnection
 from littlehorse.client.errors import ClientError, NotAllowed, NotFound, ignoring_status
+from littlehorse.client.files import with_source
 from littlehorse.client.foreign_results import may_be_foreign, read_foreign
 from littlehorse.client.other_versions import may_have_other_names, rename_result, task_of_job
 from littlehorse.client.values import read
@@ -108,6 +109,7 @@ async def _writer_of_result(connection: AsyncConnection, run: WfRun) -> _ResultW
 async def read_result(connection: AsyncConnection, run: WfRun, output: VariableValue, given: Any, declared: Any) -> Any:
     """Converts the output of a run by the `given` annotation, or for Any by the `declared` one of its function."""
     annotation = declared if given is Any else given
+    with_source(output, connection.config)
     task_by_name = named_task(run.wf_spec_id.name) if declared is Any else None
     has_other_names = may_have_other_names(output, annotation)
     if has_other_names or (task_by_name and may_be_foreign(output, annotation)):

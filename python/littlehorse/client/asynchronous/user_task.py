@@ -17,6 +17,7 @@ from littlehorse._operations.forms import as_for_signer, fetch_form, require_acc
 from littlehorse._text.run_ids import run_name
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import NotAllowed, NotFound, as_conflict, ignoring_status
+from littlehorse.client.files import with_source
 from littlehorse.client.forms import (
     OPEN,
     Field,
@@ -94,6 +95,8 @@ class AsyncUserTask:
         """The group whose members may claim the task; empty if there is none."""
         self.notes = task.notes
         """Notes of the workflow on this task."""
+        for result in task.results.values():
+            with_source(result, self._connection.config)
         self.answers = answers_in(task.results, self._described)
         """The answers that were saved or submitted so far, as JSON data by the names of the fields."""
         self.since = moment(task.scheduled_time)

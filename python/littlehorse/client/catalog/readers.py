@@ -18,8 +18,9 @@ from typing import Any, NamedTuple
 
 from littlehorse._text.json_numbers import WrittenFloat
 from littlehorse._values.converter import ValueMismatch
-from littlehorse._values.converter.json_schema import ALIASES, PATTERNS, Schema
+from littlehorse._values.converter.json_schema import ALIASES, PATTERNS, STREAMED, Schema
 from littlehorse._values.converter.json_values import duration_of, duration_text
+from littlehorse._values.files.name import blob_named
 
 Reader = Callable[[Any], Any]
 """Returns the stored form of JSON data. Raises ValueMismatch."""
@@ -115,6 +116,9 @@ class _ReaderBuilder:
             return self._record(schema) if "properties" in schema else self._map(schema)
         if kind == "array":
             return _bounded(self._array(schema), schema)
+        if schema.get(STREAMED):
+            read_bytes = self.reader({key: it for key, it in schema.items() if key != STREAMED})
+            return lambda data: data if blob_named(data) else read_bytes(data)
         if kind == "string" and schema.get("format") in _FORMATS:
             return _formatted(schema["format"])
         return _bounded(_SCALARS[kind], schema) if kind in _SCALARS else lambda data: data

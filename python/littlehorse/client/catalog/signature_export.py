@@ -19,7 +19,7 @@ from littlehorse._connection.admin.admin_pb2 import FoundSignature, InboxTask
 from littlehorse._connection.admin.signed_forms_pb2 import ExportSignaturesRequest, ForcedChange, FormSignature
 from littlehorse._connection.reads import ABSENT_CODES, Call, ignoring
 from littlehorse._connection.rpc_table import RPC
-from littlehorse._runs.form_json import finite, reported_field
+from littlehorse._runs.form_json import fingerprint, finite, reported_field
 from littlehorse._runs.signatures import DECISION, Difference, Signature, kind_name, precedes
 from littlehorse._text.csv_table import Cell, csv_rows
 from littlehorse._text.json_numbers import write_json
@@ -346,7 +346,7 @@ def answer_texts(form: InboxTask) -> dict[str, str]:
     answers = Answers(form)
     texts = {}
     for name, content in sorted(answers.contents(form.task.results).items()):
-        shown = reported_field(name, content, answers.schema, lambda data: f"a file of {len(data):,} bytes")
+        shown = reported_field(name, content, answers.schema, lambda it: f"a file of {fingerprint(it)['size']:,} bytes")
         texts[name] = shown if isinstance(shown, str) else write_json(shown)
     return texts
 

@@ -11,11 +11,13 @@ from typing import Any, ParamSpec, Self, TypeVar
 from littlehorse._connection.admin.workflow_activation_pb2 import ActivationVariable
 from littlehorse._text.definition_names import event_name
 from littlehorse._text.keys import Key, key_text
+from littlehorse._values.files.stores import current_store, forget_sources
 from littlehorse.client.errors import Conflict, InvalidRequest
 from littlehorse.client.starts.workflow_call import inputs_of_call
 from littlehorse.client.values import to_request_value
 from littlehorse.durable.definitions import WorkflowDefinition
 from littlehorse.testing.in_memory.agenda import Arrival, Rank
+from littlehorse.testing.in_memory.blobs import MemoryBlobs
 from littlehorse.testing.in_memory.catalog import Catalog
 from littlehorse.testing.in_memory.director import Director
 from littlehorse.testing.in_memory.engine import Engine
@@ -65,9 +67,13 @@ class World:
             self._attach(prepared)
 
     def __enter__(self) -> Self:
+        self._outer_blobs, self._blobs = current_store.get(), MemoryBlobs()
+        current_store.set(self._blobs)
         return self
 
     def __exit__(self, *error: object) -> None:
+        current_store.set(self._outer_blobs)
+        forget_sources(self._blobs)
         self._catalog.executor.close()
 
     # ---- tasks

@@ -25,6 +25,7 @@ from typing import Any
 
 import littlehorse.worker.settings as settings
 from littlehorse._connection.trace_context import continue_trace, task_headers
+from littlehorse._values.files.stores import BlobStore, current_store
 from littlehorse._values.passing.saved_rows import current_rows
 from littlehorse.exceptions import LHTaskException
 from littlehorse.logs import current_task
@@ -64,10 +65,13 @@ for _kind in _MESSAGES.values():
 def pack_request(call: Callable[[], Any], task: ScheduledTask) -> bytes:
     """Returns the request for a call. The inputs of the task are omitted, because `call` contains them."""
     ids = ScheduledTask(task_run_id=task.task_run_id, task_def_id=task.task_def_id, attempt_number=task.attempt_number)
-    return pickle.dumps(partial(_run, call, ids, task_headers(task), current_log.get()))
+    return pickle.dumps(partial(_run, call, ids, task_headers(task), current_log.get(), current_store.get()))
 
 
-def _run(call: Callable[[], Any], task: ScheduledTask, trace: dict[str, str], log: TaskLog | None) -> Any:
+def _run(
+    call: Callable[[], Any], task: ScheduledTask, trace: dict[str, str], log: TaskLog | None, blobs: BlobStore | None
+) -> Any:
+    current_store.set(blobs)
     current_task.set(RunningAttempt(task))
     if log is not None:
         collect_records()

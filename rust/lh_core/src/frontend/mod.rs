@@ -28,6 +28,7 @@ pub mod connection;
 pub mod health;
 pub mod hot;
 pub mod ids;
+mod inline_blobs;
 pub mod limits;
 pub mod outgoing_responses;
 pub mod outstanding_tasks;

@@ -25,6 +25,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header, request::Parts, uri::Authority};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
+use lh_machine::blobs::name::names_in;
 use lh_machine::pb;
 use pin_project_lite::pin_project;
 use tokio::{
@@ -52,7 +53,7 @@ use crate::{
         cold_rpc,
         connection::{body::ResponseBody, frames::FrameReader, listener::ListenerContext},
         health::ServerHealth,
-        hot, limits,
+        hot, inline_blobs, limits,
         outgoing_responses::{OwedResponse, ResponseSender},
         routes::{self, Handler, HotRpc, ROUTES, Route, RouteClass},
         status, test_clock,
@@ -496,7 +497,7 @@ impl Frontend {
         let response = match route.handler {
             Handler::Poll => {
                 let origin = (connection, &head.headers);
-                let stream = hot::poll_task::open(&frontend, caller, origin, reader, response_sender, call_audit);
+                let stream = hot::poll_task::open(frontend, caller, origin, reader, response_sender, call_audit);
                 return ResponseFuture::ready(grpc_response(stream));
             }
             Handler::Session => {
@@ -520,8 +521,8 @@ impl Frontend {
             Handler::Hot(HotRpc::AwaitWorkflowEvent) => {
                 ResponseFuture::with_deadline(hot::await_workflow_event::wait_limit(&head.headers), async move {
                     let (request, _reservation) = reader.read_unary().await?;
-                    response_sender
-                        .send(hot::await_workflow_event::handle(&frontend, &caller, request).await?, must_send)
+                    let response = hot::await_workflow_event::handle(&frontend, &caller, request).await?;
+                    response_sender.send(inline_blobs::in_response(&frontend, &caller, response).await?, must_send)
                 })
             }
             Handler::Hot(HotRpc::GetScheduledWfRun) => ResponseFuture::with_metadata(async move {
@@ -536,7 +537,14 @@ impl Frontend {
             }),
             Handler::Hot(rpc) => ResponseFuture::unary(async move {
                 let (request, _reservation) = reader.read_unary().await?;
-                response_sender.send(hot::handle(&frontend, rpc, &caller, request).await?, must_send)
+                if rpc.takes_values() && names_in(&request).next().is_some() {
+                    Box::pin(hot::blobs::keep_named(&frontend, &caller, &request)).await?;
+                }
+                let mut response = hot::handle(&frontend, rpc, &caller, request).await?;
+                if rpc.returns_values() {
+                    response = inline_blobs::in_response(&frontend, &caller, response).await?;
+                }
+                response_sender.send(response, must_send)
             }),
         };
         response.with_audit(call_audit)

@@ -39,6 +39,7 @@ pub enum HotRpc {
     DeleteWfRun,
     EditUserTaskRunComment,
     FollowWfRun,
+    GetBlobChunk,
     GetCallerProfile,
     GetCorrelatedEvent,
     GetPermitWait,
@@ -51,6 +52,7 @@ pub enum HotRpc {
     ListKeyEvents,
     ListKeyWaiters,
     ListLimitUse,
+    PutBlob,
     PutCheckpoint,
     PutCorrelatedEvent,
     PutExternalEvent,
@@ -73,6 +75,23 @@ pub enum HotRpc {
     StopWfRun,
     WatchTaskAttempt,
     Whoami,
+}
+
+impl HotRpc {
+    /// Returns whether a client's request brings values to a run, whose blobs must then exist (03/E-9404).
+    #[rustfmt::skip]
+    pub fn takes_values(self) -> bool {
+        matches!(
+            self,
+            RunWf | RunAndAwaitWf | StartWfRun | ScheduleWf | ChangeSchedule | PutExternalEvent | PutCorrelatedEvent
+                | CompleteUserTaskRun | SaveUserTaskRunProgress | ChangeInboxTask | SetVariable | RescueThreadRun | RerunWfRun
+        )
+    }
+
+    /// Returns whether the response has values of runs, whose files a published client gets inline (03/E-9406).
+    pub fn returns_values(self) -> bool {
+        matches!(self, RunRead(_) | AwaitWfRun | GetCorrelatedEvent)
+    }
 }
 
 /// The kind of handler of an RPC.
@@ -322,7 +341,7 @@ pub const ROUTES: [Route; 108] = [
 
 /// The RPCs at [`ADMIN_PATH`]. Long-running RPCs access files of the server, or decide which servers get them, so they
 /// need all rights.
-pub const ADMIN_ROUTES: [Route; 103] = [
+pub const ADMIN_ROUTES: [Route; 105] = [
     row("AcknowledgeCause", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("AwaitWfRun", READ, Hot(AwaitWfRun), grant(AclWorkflow, Read)),
     row("Backup", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
@@ -352,6 +371,8 @@ pub const ADMIN_ROUTES: [Route; 103] = [
     row("FindWfRunsByValue", READ, Cold, grant(AclAllResources, AclAction::AllActions)),
     row("FollowWfRun", READ, Hot(FollowWfRun), grant(AclWorkflow, Read)),
     row("GetArchive", READ, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
+    // The handlers of `GetBlobChunk` and `PutBlob` accept any of several rights.
+    row("GetBlobChunk", READ, Hot(GetBlobChunk), NO_GRANT),
     row("GetCallerProfile", READ, Hot(GetCallerProfile), NO_GRANT),
     row("GetInboxTask", READ, Cold, grant(AclUserTask, Read)),
     row("GetLimit", READ, Cold, grant(AclTask, Read)),
@@ -393,6 +414,7 @@ pub const ADMIN_ROUTES: [Route; 103] = [
     row("PieceOfCopy", READ, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("PlaceLegalHold", ADMIN_WRITE, Cold, grant(AclWorkflow, WriteMetadata)),
     row("PurgeTask", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
+    row("PutBlob", DATA_WRITE, Hot(PutBlob), NO_GRANT),
     row("PutLimit", ADMIN_WRITE, Cold, NO_GRANT),
     row("PutNotificationChannel", ADMIN_WRITE, Cold, grant(AclAllResources, AclAction::AllActions)),
     row("PutPerson", ADMIN_WRITE, Cold, NO_GRANT),

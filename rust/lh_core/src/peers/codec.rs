@@ -51,7 +51,7 @@ pub fn encode_request(message: &ShardMessage) -> Option<Vec<u8>> {
                 WfRun InactiveThreadRun NodeRun TaskRun Variable NodeRuns TaskRuns Variables ExternalEvent CorrelatedEvent
                 ScheduledWfRun RefusedStart WorkflowEvent ExternalEvents WorkflowEvents AwaitedEvent CountTaskRun Checkpoint
                 UserTaskRun UserTaskRuns TaskWorkerGroup TaskAttempt Rows Limits History Moment KeyWaiters Schedule
-                KeyEvents
+                KeyEvents BlobChunk
                 Claims
             } Read::HistoryWithoutPlan(id) => Stored::History(id));
             Kind::Read(internal::RunRead { tenant: tenant.clone(), read: Some(read), omits_rescue })
@@ -105,7 +105,7 @@ pub fn decode_request(request: &[u8], sender: u64) -> Option<(ShardMessage, Pend
                 WfRun InactiveThreadRun NodeRun TaskRun Variable NodeRuns TaskRuns Variables ExternalEvent CorrelatedEvent
                 ScheduledWfRun RefusedStart WorkflowEvent ExternalEvents WorkflowEvents AwaitedEvent CountTaskRun Checkpoint
                 UserTaskRun UserTaskRuns TaskWorkerGroup TaskAttempt Rows Limits History Moment KeyWaiters Schedule
-                KeyEvents
+                KeyEvents BlobChunk
                 Claims
             });
             let read = match read {

@@ -44,3 +44,6 @@ pub use shard::{
 };
 pub use slots::SharedSlotTable;
 pub use watches::{RunChange, RunChangeKind, WatchReply, WatchedCommands};
+
+/// Beginning of the user agent of our own clients and workers, which read blobs themselves (03/E-9406).
+pub const USER_AGENT: &str = "littlehorse-engine";

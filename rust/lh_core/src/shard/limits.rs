@@ -242,7 +242,10 @@ pub const SLICES_TO_PACK: usize = 4;
 /// and again (with 512 runs in flight on a loaded machine a third of the shard's time); searches request a flush.
 pub const FLUSH_AFTER: Duration = Duration::from_millis(500);
 
-/// Multiple of that time for which a busy follower waits. Reads that request no flush lag as much there, and a new
+/// Bytes of the chunks of blobs from which a flush is due at once. They never change, so waiting only costs memory.
+pub const FLUSH_BLOB_BYTES: usize = 4 << 20;
+
+/// Multiple of `FLUSH_AFTER` for which a busy follower waits. Reads that request no flush lag as much there, and a new
 /// leader has as many more changes to flush.
 pub const FOLLOWER_FLUSH_FACTOR: u32 = 4;
 

@@ -130,6 +130,8 @@ impl RpcCaller {
         let scheme = if settings.tls.is_some() { "https" } else { "http" };
         let endpoint = Endpoint::from_shared(format!("{scheme}://{}", settings.server))
             .map_err(|_| invalid("HOST:PORT"))?
+            .user_agent(crate::ports::USER_AGENT)
+            .map_err(|_| invalid("user agent"))?
             .http2_keep_alive_interval(settings.keepalive)
             .keep_alive_timeout(settings.keepalive_timeout)
             .keep_alive_while_idle(true)

@@ -19,7 +19,7 @@ pub(crate) fn put_back_or_delete(state: &mut State, stamp: &Stamp, mut record: B
         TreeRecord::Run | TreeRecord::EarlyEvents => false,
         TreeRecord::CorrelationKey(correlation) => !correlated_event::is_empty(correlation),
         TreeRecord::Schedule(_) | TreeRecord::KeptSignature(_) | TreeRecord::SignatureLedger(_) => true,
-        TreeRecord::LegalHolds(_) | TreeRecord::HeldItem(_) => true,
+        TreeRecord::LegalHolds(_) | TreeRecord::HeldItem(_) | TreeRecord::Blob(_) => true,
     };
     if is_needed || !record.events.is_empty() {
         state.put_run(record);

@@ -189,6 +189,9 @@ fn handle_auxiliary(
     if matches!(auxiliary.kind, run::TreeRecord::SignatureLedger(_)) {
         return ledger::on_timer(state, stamp, auxiliary, effects);
     }
+    if auxiliary.kind.blob().is_some() {
+        return crate::blobs::lifetime::put_back_or_delete(state, stamp, auxiliary, effects);
+    }
     if matches!(auxiliary.kind, run::TreeRecord::LegalHolds(_)) {
         return held_history::on_timer(state, stamp, auxiliary, effects);
     }

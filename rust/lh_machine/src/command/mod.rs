@@ -112,6 +112,8 @@ pub fn behavior(kind: &Kind) -> &dyn CommandBehavior {
         Kind::ReleaseTrees(command) => command,
         Kind::InstallDefinitions(command) => command,
         Kind::CountWork(command) => command,
+        Kind::PutBlob(command) => command,
+        Kind::EraseBlob(command) => command,
     }
 }
 

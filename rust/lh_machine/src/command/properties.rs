@@ -24,6 +24,8 @@ pub enum AdmissionClass {
     ExistingWork,
     /// A definition.
     Definition,
+    /// A part of a file, which existing work may need too. It is refused for lack of disk space, but not for overload.
+    Upload,
     /// A run, now or by a schedule.
     Run,
     /// Nothing: the command frees space, revokes rights, or continues work that another shard has accepted. It is admitted as long as

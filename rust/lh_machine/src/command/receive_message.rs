@@ -4,7 +4,7 @@
 
 use super::{correlated_event, correlated_event::taken_events, run_wf, scheduled_wf_run};
 use crate::{
-    Effects, MachineVersion, Rejection, Reply, Stamp, State,
+    Command, Effects, MachineVersion, Rejection, Reply, Stamp, State, blobs,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     internal::{self, PermitDecision, node_request::Target, permit_decision, receive_message::Message},
     invariants::invariant_broken,
@@ -33,6 +33,8 @@ pub enum MessageTarget<'a> {
     Schedule(&'a str),
     /// The permit pool with this name.
     PermitPool(&'a str),
+    /// The record of the blob with this id.
+    Blob(&'a [u8]),
 }
 
 /// Returns the record that must be in memory for the message.
@@ -69,6 +71,7 @@ pub fn target(message: &internal::ReceiveMessage) -> Option<MessageTarget<'_>> {
             Target::Run(id) => MessageTarget::Run(id),
             Target::Key(id) => MessageTarget::Correlation(id),
         }),
+        Message::HoldBlob(message) => Some(MessageTarget::Blob(&message.id)),
         Message::NodeAnswer(message) => message.sender.as_ref()?.wf_run_id.as_ref().map(MessageTarget::Run),
     }
 }
@@ -79,6 +82,15 @@ pub fn event(message: &internal::ReceiveMessage) -> Option<&pb::ExternalEvent> {
         Message::DeliverCorrelatedEvent(message) => message.event.as_ref(),
         _ => None,
     }
+}
+
+/// Returns whether a command is a message that this shard has not applied yet.
+pub(crate) fn is_new(state: &State, command: &Command) -> bool {
+    matches!(&command.kind, Some(internal::command::Kind::ReceiveMessage(message)) if !is_duplicate(state, message))
+}
+
+fn is_duplicate(state: &State, message: &internal::ReceiveMessage) -> bool {
+    state.applied.received.get(&message.source_shard).is_some_and(|received| message.sequence <= *received)
 }
 
 impl CommandBehavior for internal::ReceiveMessage {
@@ -97,6 +109,7 @@ impl CommandBehavior for internal::ReceiveMessage {
             Some(MessageTarget::Run(id)) => ancestor_records(tenant, Some(id)),
             Some(MessageTarget::Start(run_wf)) => run_wf.records(state, tenant, claims_before),
             Some(MessageTarget::Schedule(id)) => vec![scheduled_wf_run::record_key(tenant, id)],
+            Some(MessageTarget::Blob(id)) => vec![blobs::record_key(tenant, id)],
             // Permit pools are in memory.
             Some(MessageTarget::PermitPool(_)) | None => Vec::new(),
         };
@@ -112,7 +125,7 @@ impl CommandBehavior for internal::ReceiveMessage {
     }
 
     fn fed_queues<'a>(&'a self, state: &'a State, tenant: &'a str) -> Vec<(&'a str, &'a str)> {
-        if state.applied.received.get(&self.source_shard).is_some_and(|received| self.sequence <= *received) {
+        if is_duplicate(state, self) {
             return Vec::new();
         }
         if let Some(Message::PermitDecision(PermitDecision { holder: Some(holder), .. })) = &self.message {
@@ -162,6 +175,7 @@ impl CommandBehavior for internal::ReceiveMessage {
                 repeated_cancellation::receive(state, stamp, tenant, message, effects);
             }
             Some(Message::CancelWfRun(it)) => drop(it.apply(state, stamp, tenant, effects)), // the run may have ended
+            Some(Message::HoldBlob(hold)) => blobs::lifetime::on_hold(state, stamp, tenant, hold, effects),
             Some(Message::NodeRequest(message)) => node_request::on_request(state, stamp, tenant, message, effects),
             Some(Message::NodeAnswer(message)) => node_request::on_answer(state, stamp, tenant, message, effects),
             Some(Message::StartRefused(it)) => scheduled_wf_run::record_refusal(state, stamp, tenant, it, effects),

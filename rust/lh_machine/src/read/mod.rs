@@ -86,6 +86,8 @@ pub enum Read {
     Claims(u64),
     /// ReadRows.
     Rows(admin::ReadRowsRequest),
+    /// GetBlobChunk.
+    BlobChunk(admin::GetBlobChunkRequest),
     /// What waits for limits, and how their permits are used.
     Limits(internal::LimitRead),
     /// An `admin.WfRunHistory`.
@@ -98,7 +100,7 @@ pub enum Read {
 
 impl Read {
     /// Returns the root WfRun id that determines the shard. `None` means every shard for counts, and the shard of the
-    /// correlation key, the schedule or the TaskDef for the other reads.
+    /// correlation key, the schedule, the blob or the TaskDef for the other reads.
     pub fn root_id(&self) -> Option<&str> {
         let id = match self {
             Self::WfRun(id) | Self::History(id) | Self::HistoryWithoutPlan(id) => Some(id),
@@ -127,6 +129,7 @@ impl Read {
             | Self::Schedule(_)
             | Self::CountTaskRun(_)
             | Self::Claims(_)
+            | Self::BlobChunk(_)
             | Self::TaskWorkerGroup(_) => None,
             Self::Limits(read) => match &read.kind {
                 Some(internal::limit_read::Kind::AwaitedPermit(work)) => work.wf_run_id.as_ref(),
@@ -192,6 +195,7 @@ pub fn read(state: &State, tenant: &str, read: &Read, fetched: &FetchedRecords, 
         Read::TaskAttempt(id) => task_attempt::task_attempt(state, tenant, id, fetched, now_ms),
         Read::Claims(worker) => Ok(crate::claims::table::of_worker(state, tenant, *worker)),
         Read::Rows(request) => activation_rows::rows(state, tenant, request, fetched),
+        Read::BlobChunk(request) => crate::blobs::read::chunk(state, tenant, request, fetched),
         Read::Limits(read) => permits::read(state, tenant, read, fetched),
         Read::History(id) => history::history(state, tenant, id, true, fetched),
         Read::HistoryWithoutPlan(id) => history::history(state, tenant, id, false, fetched),

@@ -8,14 +8,17 @@ use prost::Message;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::{Run, milliseconds};
-use crate::{MachineVersion, admin::ScheduledTime, internal::CallCount, pb, version::CALL_KEYS};
+use crate::{
+    MachineVersion, admin::ScheduledTime, blobs::name::without_keys, internal::CallCount, pb, version::CALL_KEYS,
+};
 
 /// The digest of a name and of the values of arguments.
 #[derive(Clone, Copy)]
 pub(crate) struct CallDigest(u128);
 
 impl CallDigest {
-    /// Returns the digest of a call. Type notes do not count, because they also say who has sent a value.
+    /// Returns the digest of a call. Type notes do not count, because they also say who has sent a value. Nor do the
+    /// keys of blobs, because a task that is repeated after a restore uploads its file under another key.
     pub(crate) fn new<'a>(name: &str, values: impl Iterator<Item = &'a pb::VariableValue>) -> Self {
         let mut hasher = Xxh3::new();
         add(&mut hasher, name.as_bytes());
@@ -23,11 +26,11 @@ impl CallDigest {
             use pb::variable_value::Value::{Bytes, JsonArr, JsonObj, Str};
             match &value.value {
                 Some(Str(text)) => add_tagged(&mut hasher, b's', text.as_bytes()),
-                Some(JsonObj(text) | JsonArr(text)) => add_tagged(&mut hasher, b'j', text.as_bytes()),
+                Some(JsonObj(text) | JsonArr(text)) => add_tagged(&mut hasher, b'j', &without_keys(text.as_bytes())),
                 Some(Bytes(bytes)) => add_tagged(&mut hasher, b'b', bytes),
                 other => {
                     let plain = pb::VariableValue { value: other.clone(), type_notes: Vec::new() };
-                    add_tagged(&mut hasher, b'v', &plain.encode_to_vec());
+                    add_tagged(&mut hasher, b'v', &without_keys(&plain.encode_to_vec()));
                 }
             }
         }

@@ -158,6 +158,9 @@ pub(crate) fn write(
     }
     // Child runs can inherit the variables of thread 0 that are not private, and may be waiting for this write.
     let is_seen_below = thread == 0 && owner.spec.access_level(&name) != Some(pb::WfRunVariableAccessLevel::PrivateVar);
+    if depth > 0 || owner.spec.inherits_variables {
+        crate::blobs::holders::hold_value(owner, &value, context.machine_version);
+    }
     let bytes = prost::Message::encoded_len(&value);
     owner.add_grown_bytes(bytes);
     archived_parts::restore_thread(owner, thread);

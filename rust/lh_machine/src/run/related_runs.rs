@@ -20,7 +20,9 @@ use super::{
     inherited_variables, is_terminal,
 };
 use crate::{
-    MachineVersion, internal, key,
+    MachineVersion,
+    blobs::holders,
+    internal, key,
     mutants::{self, Mutant},
     operations::cancel::cancellation::CANCELLED,
     pb,
@@ -211,6 +213,8 @@ pub fn notify_parent(run: &Run, related_runs: &mut RelatedRuns, version: Machine
     if let Some(output) = output.as_mut().filter(|_| version.is_at_least(RENAMED_CHILD_RESULTS)) {
         crate::schema::renaming::apply(output, &run.spec, &parent.spec);
     }
+    output.iter().for_each(|output| holders::hold_value(parent, output, version));
+    failure.iter().for_each(|failure| holders::hold_failure(parent, failure, version));
     let is_rescued = !is_terminal(status) && parent.spec.is_resumable && version.is_at_least(VOID_CHILD_FAILURES);
     // After the child's rescue, the failure that the parent's last wait has got is void, so the parent waits again.
     let void_wait = ended_wait(parent, &id.id).filter(|_| is_rescued);
@@ -234,6 +238,7 @@ pub fn notify_parent(run: &Run, related_runs: &mut RelatedRuns, version: Machine
     let outcome = run.threads.get(&0).and_then(|thread| thread.outcome.as_deref()).filter(|_| child.failure.is_some());
     child.original = outcome.and_then(|outcome| outcome.original.clone()).map(Box::new);
     child.awaits_inherited_variable = watches;
+    outcome.into_iter().for_each(|outcome| holders::hold_failure(parent, outcome, version));
 }
 
 /// Returns what the completion of a child affects in its parent, which has this earlier state of the child.

@@ -11,7 +11,7 @@ use super::{
     rule::{Rule, Schema},
     wire::{self, WRAPPER},
 };
-use crate::{MachineVersion, pb::VariableValue, version::STRICT_FOREIGN_TEXTS};
+use crate::{MachineVersion, blobs::name::BlobName, pb::VariableValue, version::STRICT_FOREIGN_TEXTS};
 
 /// Checks a value from outside Python.
 ///
@@ -34,6 +34,7 @@ pub(super) fn check(
 fn check_part(data: &Data<'_>, place: Place<'_>) -> Result<(), Mismatch> {
     match &data.content {
         _ if place.is_empty() => Ok(()),
+        Content::Text(text) if BlobName::parse(text).is_some() => Ok(()), // the reader decides on it
         Content::Text(text) if place.is_file() && standard_base64(text).is_none() => {
             Err(Mismatch::new(r#"must be base64, such as "aGVsbG8=""#))
         }

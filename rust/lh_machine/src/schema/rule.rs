@@ -85,6 +85,8 @@ pub struct Rule {
     pub is_as_sent: bool,
     /// Whether the value is the `bytes` of a model, which are base64 outside Python.
     pub is_file: bool,
+    /// Whether the value is the content of a `durable.File`, which may be the name of a blob.
+    pub is_streamed: bool,
 }
 
 #[derive(Debug, Default)]
@@ -299,7 +301,13 @@ impl Rule {
             is_wrapped: schema["x-wrapped"] == true,
             is_as_sent: schema["x-as-sent"] == true,
             is_file: schema["contentEncoding"] == "base64",
+            is_streamed: schema["x-streamed"] == true,
         })
+    }
+
+    /// Returns whether a text under this rule stands for bytes.
+    pub fn takes_bytes(&self) -> bool {
+        self.is_file || self.is_streamed || matches!(self.kind, RuleKind::Formatted(TextFormat::Bytes, _))
     }
 
     /// Returns whether the rule or a part of it `is_file`. References are not followed.

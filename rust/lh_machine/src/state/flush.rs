@@ -84,6 +84,8 @@ pub(super) struct FlushProgress {
     pub(super) handed_over: Option<Arc<FlushSet>>,
     /// Size of the records that wait for the next set, in bytes.
     pending_bytes: usize,
+    /// Size of the chunks of blobs among them, in bytes.
+    pending_blob_bytes: usize,
     /// Size of the records that are encoded in the set started last, in bytes.
     flushing_bytes: usize,
     /// Keys of the finished runs of the set that was started last.
@@ -159,6 +161,18 @@ impl State {
         self.flush_progress.pending_bytes += bytes;
     }
 
+    /// Adds a chunk of a blob to the next flush set.
+    pub(crate) fn write_blob_chunk(&mut self, key: Vec<u8>, data: &[u8]) {
+        self.add_pending_bytes(data.len());
+        self.flush_progress.pending_blob_bytes += data.len();
+        self.pending_writes.insert(key, Some([&[key::FORMAT], data].concat()));
+    }
+
+    /// Returns the size of the chunks of blobs that wait for the next flush set, in bytes.
+    pub fn pending_blob_bytes(&self) -> usize {
+        self.flush_progress.pending_blob_bytes
+    }
+
     /// Returns all changes since the last call, encoded: the writes that bring the store up to [`State::applied`].
     pub fn take_flush_set(&mut self) -> FlushSet {
         self.begin_flush();
@@ -181,6 +195,7 @@ impl State {
             writes.insert(key::applied(), Some(record::with_format(&self.applied)));
         }
         self.flush_progress.flushing_bytes = std::mem::take(&mut self.flush_progress.pending_bytes);
+        self.flush_progress.pending_blob_bytes = 0;
         self.run_cache.finished_runs = FinishedRuns::default();
         let count_changes = std::mem::take(&mut self.count_changes);
         self.flush_progress.open_set =

@@ -29,6 +29,7 @@ use super::{
     flush::{FlushProgress, slice},
 };
 use crate::{
+    blobs::holders::HolderTracker,
     change_feed::ChangeTracker,
     internal, key,
     mutants::{self, Mutant},
@@ -67,6 +68,8 @@ pub(super) struct RunCache {
     pins: BTreeMap<Vec<u8>, usize>,
     /// Previous state of the runs that the current command uses, if its changes are recorded.
     change_tracker: Option<ChangeTracker>,
+    /// The records that the current command uses, if it concerns blobs.
+    holder_tracker: HolderTracker,
     /// Increases whenever a run is loaded or changed, and so orders the runs for eviction.
     use_counter: u64,
     /// Estimated size of `runs`, in bytes. A run does not count while it is taken out.
@@ -272,6 +275,11 @@ impl State {
         std::mem::replace(&mut self.run_cache.change_tracker, before)
     }
 
+    /// Returns the tracker of the records that may hold blobs.
+    pub(crate) fn holder_tracker(&mut self) -> &mut HolderTracker {
+        &mut self.run_cache.holder_tracker
+    }
+
     /// Returns a WorkflowEvent that was spilled in a flush set that the store may not have yet.
     pub(crate) fn unflushed_workflow_event(&self, key: &[u8]) -> Option<&pb::WorkflowEvent> {
         self.run_cache.workflow_events.unflushed.get(key)
@@ -322,7 +330,7 @@ impl State {
         self.run_cache.runs.get(key).map(|run| &**run)
     }
 
-    /// Returns the record of any kind mutably, to take its tracked changes.
+    /// Returns the record of any kind mutably, to take its tracked changes or to finish the current command.
     pub(crate) fn record_mut(&mut self, key: &[u8]) -> Option<&mut Run> {
         self.run_cache.runs.get_mut(key).map(|run| &mut **run)
     }
@@ -370,6 +378,7 @@ impl State {
         if let Some(before) = &mut self.run_cache.change_tracker {
             before.mark_changed(&run.key);
         }
+        self.run_cache.holder_tracker.on_changed(&run, run.stored.last_used == 0);
         self.run_cache.use_counter += 1;
         run.stored.last_used = self.run_cache.use_counter;
         if !std::mem::replace(&mut run.stored.dirty, true) {
@@ -478,6 +487,7 @@ impl RunCache {
         if let Some(before) = &mut self.change_tracker {
             before.track_run(&mut run);
         }
+        self.holder_tracker.on_taken(&run);
         Some(run)
     }
 

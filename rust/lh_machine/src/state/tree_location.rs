@@ -8,12 +8,13 @@ use prost::Message;
 use super::State;
 use crate::{
     Command, Read,
+    blobs::name::BlobName,
     command::{behavior, correlated_event, receive_message, receive_message::MessageTarget},
     internal::{self, LimitRead, ReceiveMessage, SlotMove, TreeMove, command::Kind, limit_read},
     invariants::invariant_broken,
     key,
     mutants::{self, Mutant},
-    placement::{PARKED, SlotTable, correlation_root, permit_root, schedule_root, shard_of},
+    placement::{PARKED, SlotTable, blob_root, correlation_root, permit_root, schedule_root, shard_of},
 };
 
 /// The location of a tree, as one shard knows it.
@@ -111,6 +112,7 @@ impl State {
             Read::Limits(LimitRead { kind: Some(limit_read::Kind::PermitWait(request)) }) => {
                 Some(permit_root(&request.pool))
             }
+            Read::BlobChunk(request) => BlobName::parse(&request.name).map(|name| blob_root(&name.id())),
             read => read.root_id().map(str::to_owned),
         };
         root_id.map_or(TreeLocation::Here, |root_id| self.locate(tenant, &root_id))

@@ -46,3 +46,6 @@ pub const VALIDATED_OBJECTS: BehaviorChange = BehaviorChange::since(23);
 /// A call can set the heartbeat timeout of its task, and the errors that are not retried. Before version 23, only the
 /// worker knew these options (04/E-7610).
 pub const ATTEMPT_OPTIONS: BehaviorChange = BehaviorChange::since(23);
+
+/// Values can name blobs, which their records then hold. Before version 23, such a name was only a text (03/E-9400).
+pub const BLOBS: BehaviorChange = BehaviorChange::since(23);

@@ -1,14 +1,15 @@
-"""Reads what connects a shard with the lost shards: permits of limits, waits for correlated events, and messages.
+"""Reads what connects a shard with the lost shards: permits of limits, waits for events, blobs, and messages.
 
-Each connection has two ends, a run and a permit pool or a correlation key, which messages keep in agreement. Child runs
-need nothing, since they are in the shard of their parent. Protobuf messages are written in hex, so that the results can
-travel between servers as JSON.
+Each connection has two ends, a run and a permit pool, a correlation key or a blob, which messages keep in agreement.
+Child runs need nothing, since they are in the shard of their parent. Protobuf messages are written in hex, so that the
+results can travel between servers as JSON.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field
+from itertools import batched
 from typing import Any, NamedTuple
 
 from google.protobuf.message import Message
@@ -28,6 +29,7 @@ from littlehorse._server.internal.record_pb2 import (
 from littlehorse._server.search.run_index import with_large_values
 from littlehorse._server.storage.stored_state import OUTBOX, OUTBOX_END, read_applied
 from littlehorse._server.storage.tree_keys import (
+    BLOB_ROOT,
     PERMITS,
     PERMITS_END,
     POOL_ROOT,
@@ -37,12 +39,15 @@ from littlehorse._server.storage.tree_keys import (
     tree_id,
     tree_of,
     tree_of_pool,
+    without_chunks,
 )
 from littlehorse.model import CorrelatedEventId, ExternalEventDefId, NodeRunId, WfRunId
 from littlehorse.shard.scan import View
 
 KIND_RUN, KIND_MAX = 2, 6
 """Kinds of records in a tree (rust/lh_machine/src/key.rs)."""
+BLOB_ID_BYTES, HOLDER_DIGEST_BITS = 16, 52
+"""Layout of the ids and the holders of blobs (rust/lh_machine/src/blobs/holders.rs)."""
 FORMAT_SPLIT, SPLIT_HEADER_BYTES = 3, 5
 """Format byte and header length of a run with spilled parts (rust/lh_machine/src/run/encoding/archived_parts.rs)."""
 
@@ -53,9 +58,9 @@ class End:
 
     tenant: str
     name: str
-    """The name of the pool, or the CorrelatedEventId."""
+    """The name of the pool, the CorrelatedEventId, or the id of the blob."""
     party: str
-    """The PermitHolder, or the NodeRunId."""
+    """The PermitHolder, the NodeRunId, or the number of the blob's holder."""
     other: int = 0
     """Shard of the other end."""
     record: str = ""
@@ -101,6 +106,12 @@ class Links:
     """NodeRuns that wait for a correlated event."""
     waiters: list[End] = field(default_factory=list)
     """The other ends of `waits`: the waiting NodeRuns that correlation keys have recorded."""
+    blob_holds: list[End] = field(default_factory=list)
+    """Records that hold a blob."""
+    blob_holders: list[End] = field(default_factory=list)
+    """The other ends of `blob_holds`: the holders that blobs have recorded."""
+    blobs: list[tuple[str, str]] = field(default_factory=list)
+    """Of a lost shard: key and record of all blobs."""
     messages: list[UnconfirmedMessage] = field(default_factory=list)
     pools: list[tuple[str, str]] = field(default_factory=list)
     """Of a lost shard: tenant and name of all pools."""
@@ -114,7 +125,8 @@ class Links:
     @classmethod
     def from_fields(cls, fields: dict[str, Any]) -> Links:
         """Converts parsed JSON."""
-        ends = {name: [End(**end) for end in fields[name]] for name in ("holders", "permits", "waits", "waiters")}
+        names = ("holders", "permits", "waits", "waiters", "blob_holds", "blob_holders")
+        ends = {name: [End(**end) for end in fields[name]] for name in names if name in fields}
         messages = [UnconfirmedMessage(*message) for message in fields["messages"]]
         schedules = [ArmedSchedule(*schedule) for schedule in fields["schedules"]]
         converted: dict[str, Any] = {**fields, **ends, "messages": messages, "schedules": schedules}
@@ -137,7 +149,7 @@ def read_links(
         if other != shard and (shard in lost or other in lost):
             ends.append(End(tenant, name, hex_of(party), other, **details))
 
-    for key, value in view.scan(TREES, TREES_END):
+    for key, value in without_chunks(view, TREES, TREES_END):
         if not _is_run(key):
             continue
         check_cancelled()
@@ -150,6 +162,11 @@ def read_links(
             add(links.waits, tenant, f"{wait.id.external_event_def_id.name}/{wait.id.key}", hex_of(wait.id), node)
         for node in record.correlation.waiting:
             add(links.waiters, tenant, _root_of(node.wf_run_id), _event_id(root), node)
+        for ends, end in _blob_ends(links, key, record, owners):
+            if end.other != shard and (shard in lost or end.other in lost):
+                ends.append(end)
+        if shard in lost and record.HasField("blob"):
+            links.blobs.append((key.hex(), value.hex()))
         if shard in lost and record.HasField("schedule") and record.armed_ms:
             links.schedules.append(ArmedSchedule(f"{tenant}{root}", record.armed_ms, key.hex(), value.hex()))
     pools = set()
@@ -167,6 +184,17 @@ def read_links(
         end = _end_of(command.tenant, command.receive_message)
         links.messages.append(UnconfirmedMessage(entry.target_shard, entry.sequence, end.id if end else ""))
     return links
+
+
+def _blob_ends(links: Links, key: bytes, record: RunRecord, owners: Sequence[int]) -> Iterator[tuple[list[End], End]]:
+    """Yields the blobs that a record holds, or the holders of a blob, each with the list to which it belongs."""
+    tenant, root = tree_id(tree_of(key))
+    for id in (bytes(it).hex() for it in batched(record.history.held_blobs, BLOB_ID_BYTES, strict=True)):
+        other = owners[keys.shard_of(tenant, BLOB_ROOT.decode() + id, SLOTS)]
+        yield links.blob_holds, End(tenant, id, str(keys.blob_holder(key)), other)
+    for holder in record.blob.holders:
+        if (slot := holder >> HOLDER_DIGEST_BITS) < SLOTS:  # the others are messages
+            yield links.blob_holders, End(tenant, root.removeprefix(BLOB_ROOT.decode()), str(holder), owners[slot])
 
 
 def _is_run(key: bytes) -> bool:
@@ -223,6 +251,8 @@ def _end_of(tenant: str, message: ReceiveMessage) -> End | None:
     if kind in ("await_correlation", "stop_awaiting_correlation"):
         # A NodeRun has one key, which a delivery does not name.
         return End(tenant, "", hex_of(getattr(message, kind).node_run_id))
+    if kind == "hold_blob":
+        return End(tenant, message.hold_blob.id.hex(), str(message.hold_blob.holder))
     if kind == "deliver_correlated_event":
         event = message.deliver_correlated_event.event
         node = NodeRunId(

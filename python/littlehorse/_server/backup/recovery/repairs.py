@@ -1,8 +1,8 @@
 """Decides how shards that have gone back in time come to agree with the others again: a pure function.
 
 For example, a run in a restored shard may still wait for a permit that a pool in another shard has already granted.
-Where the two ends of such a connection (see `links.py`) disagree, the run counts as right, and the pool or correlation
-key is made to follow it.
+Where the two ends of such a connection (see `links.py`) disagree, the run counts as right, and the other end is made
+to follow it.
 
 All changes are written to the lost shards before they start. Their own pools are changed directly, so that no message
 of another shard overtakes the change. Everything else is changed by messages that are put into their outboxes.
@@ -19,13 +19,14 @@ from littlehorse._server.internal.command_pb2 import (
     AwaitCorrelation,
     Command,
     CountPermit,
+    HoldBlob,
     PermitDecision,
     ReceiveMessage,
     RequestPermit,
     ReturnPermit,
     StopAwaitingCorrelation,
 )
-from littlehorse._server.internal.record_pb2 import AppliedRecord, PermitRecord, RunRecord, Schedule
+from littlehorse._server.internal.record_pb2 import AppliedRecord, Blob, PermitRecord, RunRecord, Schedule
 from littlehorse._server.storage.stored_state import Changes, outbox_entry
 from littlehorse._server.storage.tree_keys import permit_key
 from littlehorse.model import CorrelatedEventId, NodeRunId
@@ -89,7 +90,15 @@ def plan_repairs(links: Mapping[int, Links], lost: Collection[int], now_ms: int)
             key_shard = end.other if wait else shard
             sender = repairs.get(shard) or repairs[end.other]
             sender.send(key_shard, end.tenant, _correlation_message(end, waits=wait is not None))
+    for shard, hold, holder in _pairs(links, "blob_holds", "blob_holders"):
+        if (end := hold or holder) is not None and not (hold and holder) and end.id not in in_flight:
+            change = HoldBlob(id=bytes.fromhex(end.name), holder=int(end.party), is_released=hold is None)
+            sender = repairs.get(shard) or repairs[end.other]
+            sender.send(end.other if hold else shard, end.tenant, ReceiveMessage(hold_blob=change))
     for shard, repair in repairs.items():
+        # A new lease keeps each blob until these messages have arrived. Protobuf merges it into the record.
+        lease = RunRecord(blob=Blob(leased_at_ms=now_ms)).SerializeToString()
+        repair.changes.update((bytes.fromhex(key), bytes.fromhex(it) + lease) for key, it in links[shard].blobs)
         # A pool grants permits only when it gets a message, so each pool is sent one.
         for tenant, pool in links[shard].pools:
             repair.send(shard, tenant, ReceiveMessage(count_permit=CountPermit(pool=pool)))

@@ -19,10 +19,11 @@ The stored slot table says what `_step` does next:
 from __future__ import annotations
 
 import contextlib
+import copy
 import time
 from collections.abc import Iterator
 from heapq import merge
-from itertools import groupby
+from itertools import groupby, islice
 from operator import attrgetter
 from typing import NamedTuple, Protocol
 
@@ -53,10 +54,20 @@ from littlehorse._server.internal.command_pb2 import (
     ReleaseTrees,
     StoredRecord,
 )
-from littlehorse._server.internal.record_pb2 import ChangesKept, SlotMove, SlotTable
+from littlehorse._server.internal.record_pb2 import ChangesKept, RunRecord, SlotMove, SlotTable
 from littlehorse._server.internal.server_calls_pb2 import AddShardsRequest
 from littlehorse._server.storage.stored_state import read_applied, tree_move
-from littlehorse._server.storage.tree_keys import TREES, TREES_END, first_permit, tree_id, tree_of, tree_of_pool
+from littlehorse._server.storage.tree_keys import (
+    TREES,
+    TREES_END,
+    chunk_range,
+    first_permit,
+    is_blob,
+    tree_id,
+    tree_of,
+    tree_of_pool,
+    without_chunks,
+)
 from littlehorse.shard.scan import FORMAT, View
 
 logger = logger_of(__name__)
@@ -66,6 +77,8 @@ DEFINITIONS, DEFINITIONS_END = b"D", b"E"
 
 PART_BYTES = 192 << 10
 """Data of a part. Its trees wait for about three log entries and a flush."""
+CHUNKS_PER_PIECE = 8
+"""Chunks of a blob in one command."""
 RECORD_BYTES = 100
 """What a record adds to its value."""
 STEP_SECONDS = 1.0
@@ -294,17 +307,41 @@ class SlotMover:
             # The trees must not move before their messages have arrived.
             self._cluster.await_delivery(move.source, TIMEOUT_MS)
             records = {record.key: record.value for record in found}
+            template = ImportTrees(move=move.number, until=end, feeds=feeds, last_stamp_ms=applied.last_stamp_ms)
+            blobs = [record for record in found if is_blob(record.tree)]
+            chunk_keys = [key for blob in blobs for key in self._copy_chunks(move, template, blob)]
             has_pieces = applied.machine_version >= PIECES_SINCE
             for keys, is_partial in pieces_of(self._services.keys, records) if has_pieces else [(list(records), False)]:
-                part = ImportTrees(move=move.number, until=end, feeds=feeds, last_stamp_ms=applied.last_stamp_ms)
+                part = copy.deepcopy(template)
                 part.records.extend(StoredRecord(key=key, value=records[key]) for key in keys)
                 part.is_partial = is_partial
                 self._propose(move.target, Command(import_trees=part))
-            self._propose(move.source, Command(release_trees=ReleaseTrees(move=move.number, until=end, keys=records)))
+            release = ReleaseTrees(move=move.number, until=end, keys=[*records, *chunk_keys])
+            self._propose(move.source, Command(release_trees=release))
             if self.run_move:
                 self.run_move.moved_bytes += sum(map(len, records.values()))
-            # No tree is frozen while the next part is measured.
-            return end, TREES_END if end >= TREES_END else self._end_of_part(view, move, end)
+            if not blobs:  # no tree is frozen while the next part is measured
+                return end, self._end_of_part(view, move, end)
+        # Copying a large blob may have taken longer than a view lasts.
+        with self._view(move.source) as view:
+            return end, self._end_of_part(view, move, end)
+
+    def _copy_chunks(self, move: SlotMove, template: ImportTrees, blob: _TreeRecord) -> Iterator[bytes]:
+        """Copies the chunks of a frozen blob to the target in constant memory, and yields their keys."""
+        start, end = chunk_range(blob.tree)
+        while True:
+            with self._services.stores[move.source].view(time.monotonic() + READ_SECONDS) as view:
+                chunks = list(islice(view.scan(start, end), CHUNKS_PER_PIECE))
+            if not chunks:
+                return
+            part = copy.deepcopy(template)
+            part.records.extend(StoredRecord(key=key, value=value) for key, value in [(blob.key, blob.value), *chunks])
+            part.is_partial = True
+            self._propose(move.target, Command(import_trees=part))
+            if self.run_move:
+                self.run_move.moved_bytes += sum(len(value) for _, value in chunks)
+            yield from (key for key, _ in chunks)
+            start = chunks[-1][0] + b"\0"
 
     def _feeds(self, view: View, tenants: set[str]) -> Iterator[ImportTrees.FeedEnd]:
         """Yields the ends of the change feeds of these tenants."""
@@ -315,20 +352,24 @@ class SlotMover:
 
     def _end_of_part(self, view: View, move: SlotMove, start: bytes) -> bytes:
         """Returns a key between two trees, so that the moving trees from `start` to it have about `PART_BYTES`."""
+        if start >= TREES_END:
+            return TREES_END
         size = 0
         current = b""
         for tree, _, value in self._records(view, move, start, TREES_END):
+            content_bytes = RunRecord.FromString(value[1:]).blob.size if is_blob(tree) else 0
             if tree != current:
-                if size >= PART_BYTES:
+                # Runs must not stay frozen while a large blob is copied.
+                if size >= PART_BYTES or (size and content_bytes >= PART_BYTES):
                     return tree
                 current = tree
-            size += len(value) + RECORD_BYTES
+            size += len(value) + content_bytes + RECORD_BYTES
         return TREES_END
 
     def _records(self, view: View, move: SlotMove, start: bytes, end: bytes) -> Iterator[_TreeRecord]:
-        """Yields the records of the moving trees with start <= tree < end, in the order of trees."""
+        """Yields the records of the moving trees with start <= tree < end, in their order, except chunks of blobs."""
         slots = frozenset(move.slots)
-        trees = (_TreeRecord(tree_of(key), key, value) for key, value in view.scan(start, end))
+        trees = (_TreeRecord(tree_of(key), key, value) for key, value in without_chunks(view, start, end))
         permits = (
             _TreeRecord(tree_of_pool(key), key, value)
             for key, value in view.scan(first_permit(start), first_permit(end))

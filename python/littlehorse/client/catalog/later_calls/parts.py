@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from littlehorse._runs.display.named_files import is_file_content
 from littlehorse._runs.form_json import fingerprint
+from littlehorse._values.files.name import blob_named
 
 MASK = "*****"
 _KEY = " (key)"
@@ -117,6 +118,8 @@ def with_files(leaf: Leaf, known: Container[Hashable]) -> Leaf:
 
 
 def _file_of(text: str) -> dict[str, object] | None:
+    if blob := blob_named(text):
+        return fingerprint(blob)
     with suppress(ValueError):  # it is no base64
         return fingerprint(base64.b64decode(text, altchars=b"-_", validate=True))
     return None

@@ -18,6 +18,8 @@ from littlehorse._connection.admin.signed_forms_pb2 import DeclaredValue
 from littlehorse._values.classes import is_installed, is_pydantic_model, record_fields
 from littlehorse._values.converter.json_values import TEXT_WRITERS, dump_json, to_json_step
 from littlehorse._values.converter.type_hints import json_value
+from littlehorse._values.files.content import CONTENT, FileContent, blob_of
+from littlehorse._values.files.name import BlobName, blob_named
 from littlehorse._values.notes.messages import passed_encoding
 from littlehorse._values.notes.stand_ins import StandIn, base_value
 from littlehorse._values.passing.answers import holds_secret
@@ -31,7 +33,7 @@ from littlehorse.worker.calling.masked_texts import MASK
 VALUES_BYTES_MAX = 128 << 10
 """Size of the values of one form without their files. Nobody reads more, and each signature has a copy."""
 FILES_BYTES_MAX = 2 << 20
-"""Size of the files that one form shows, which is also the most that people can upload in a form."""
+"""Size of the files that one form shows, apart from uploaded ones, because the form stores a copy of them."""
 _DEPTH_MAX = 32
 """Depth from which a value counts as circular."""
 _EXACT_INTS = range(-(2**63), 2**63)
@@ -50,9 +52,7 @@ def declared_values(values: Mapping[str, object]) -> list[DeclaredValue]:
     if sum(each.value.ByteSize() for each in declared) > VALUES_BYTES_MAX:
         raise _too_large()
     if sum(map(len, reader.files.values())) > FILES_BYTES_MAX:
-        raise ValueError(
-            f"The files in shows have more than {FILES_BYTES_MAX >> 20} MiB: show a link and a hash instead"
-        )
+        raise ValueError(f"The files in shows have more than {FILES_BYTES_MAX >> 20} MiB: create them with File.upload")
     return declared
 
 
@@ -107,7 +107,7 @@ class _Reader:
 
     def __init__(self) -> None:
         self.files: dict[str, bytes] = {}
-        """The contents by their SHA-256."""
+        """The contents by their SHA-256. An uploaded file has the name of its blob instead."""
         self._remaining_parts = VALUES_BYTES_MAX
 
     def data(self, value: object, path: str, depth: int = 0) -> object:
@@ -128,6 +128,11 @@ class _Reader:
             return value if is_exact else str(value)
         if isinstance(value, (bytes, bytearray)):
             return self._file(bytes(value))
+        if isinstance(value, FileContent) and (blob := blob_of(value)):
+            return self.data(vars(value) | {CONTENT: blob}, path, depth + 1)
+        if isinstance(value, BlobName):
+            self.files.setdefault(value.sha256, str(value).encode())
+            return {"size": value.size, "sha256": value.sha256}
         if isinstance(value, Mapping):
             keys = (self.data(key, path, depth + 1) for key in value)
             items = zip(keys, value.values(), strict=True)
@@ -145,11 +150,19 @@ class _Reader:
         return {"size": len(content), "sha256": digest}
 
 
+def _with_blobs(dumped: object) -> object:
+    """Returns the data of a model with a `BlobName` as the content of each uploaded file."""
+    if isinstance(dumped, dict):
+        blob = blob_named(dumped.get(CONTENT))
+        return {key: blob if blob and key == CONTENT else _with_blobs(it) for key, it in dumped.items()}
+    return [_with_blobs(it) for it in dumped] if type(dumped) in (list, tuple) else dumped
+
+
 def _simpler(value: Any, path: str) -> object:
     """Returns the fields or the text of an object. Raises TypeError if it has neither."""
     cls = type(value)
     if is_pydantic_model(cls):
-        return value.model_dump()
+        return _with_blobs(value.model_dump())
     if dataclasses.is_dataclass(cls):
         return {name: getattr(value, name) for name in record_fields(cls)}
     if isinstance(value, tuple):

@@ -132,6 +132,25 @@ pub fn authorize(route: &Route, principal: &Principal, tenant: &str) -> Result<O
     }
 }
 
+/// Checks whether a principal may upload files, which needs a right with which it could then pass one on (03/E-9402).
+pub fn authorize_upload(principal: &Principal, tenant: &str) -> Result<(), Status> {
+    use AclResource::{AclExternalEvent, AclTask, AclUserTask, AclWorkflow};
+    let runs =
+        |acl| [AclWorkflow, AclTask, AclUserTask, AclExternalEvent].iter().any(|it| grants(acl, (*it, AclAction::Run)));
+    if acls_in(principal, tenant).iter().any(runs) {
+        return Ok(());
+    }
+    Err(status::missing_permissions((AclWorkflow, AclAction::Run), Some(tenant)))
+}
+
+/// Checks whether a principal may download the files whose names it has, which needs any right in the tenant (03/E-9405).
+pub fn authorize_download(principal: &Principal, tenant: &str) -> Result<(), Status> {
+    if acls_in(principal, tenant).is_empty() {
+        return Err(status::missing_permissions((AclResource::AclWorkflow, AclAction::Read), Some(tenant)));
+    }
+    Ok(())
+}
+
 /// Returns whether a principal may be a worker of a TaskDef.
 pub fn may_run_task(principal: &Principal, tenant: &str, task_def: &str) -> bool {
     let name = RequestedName::Exact(task_def.to_owned());

@@ -163,6 +163,14 @@ fn is_foreign_agent(agent: &[u8]) -> bool {
     agent.strip_prefix(b"grpc-").is_some_and(|rest| languages.iter().any(|language| rest.starts_with(language)))
 }
 
+/// Returns whether a call comes from our own client, without the header with which it asks for files inline.
+fn takes_blob_names(headers: &HeaderMap) -> bool {
+    let is_own = |agent: &http::HeaderValue| agent.as_bytes().starts_with(crate::ports::USER_AGENT.as_bytes());
+    headers.get(http::header::USER_AGENT).is_some_and(is_own) && !headers.contains_key(&INLINE_FILES)
+}
+
+static INLINE_FILES: http::HeaderName = http::HeaderName::from_static("lh-inline-files");
+
 /// The authenticated origin of a call, as the pipeline has determined it (08 section 1).
 #[derive(Clone)]
 pub struct Caller {
@@ -188,6 +196,8 @@ pub struct Caller {
     pub requires_open_run: bool,
     /// Whether the user agent is the gRPC library of another language than Python (03/E-6301).
     pub is_foreign: bool,
+    /// Whether the caller is our own client, and has not asked for the content of files inline (03/E-9406).
+    pub takes_blob_names: bool,
     /// Trace context of a call that starts a run which is not traced.
     pub unsampled_trace: Option<Box<lh_machine::internal::TraceContext>>,
     /// Addresses of all servers; only for RPCs that return them.
@@ -322,6 +332,7 @@ impl Identities {
             requires_open_run: headers.contains_key(&OPEN_RUN),
             is_by_key: headers.contains_key(&BY_KEY),
             is_foreign: headers.get(http::header::USER_AGENT).is_some_and(|agent| is_foreign_agent(agent.as_bytes())),
+            takes_blob_names: takes_blob_names(headers),
             event_id: headers.get(&EVENT_ID).map(|value| value.as_bytes().into()),
             unsampled_trace: None,
             worker_hosts: Box::default(),

@@ -46,6 +46,11 @@ impl EncodedFrames {
         Self(buffer.into())
     }
 
+    /// Returns the serialized message of a unary response.
+    pub fn message(&self) -> &[u8] {
+        &self.0[HEADER_BYTES..]
+    }
+
     /// Returns headers and messages.
     pub fn into_bytes(self) -> Bytes {
         self.0

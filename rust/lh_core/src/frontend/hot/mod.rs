@@ -2,6 +2,7 @@
 //! and encodes the response.
 
 pub mod await_workflow_event;
+pub mod blobs;
 pub mod count_task_run;
 pub mod delete_correlated_event;
 pub mod delete_wf_run;
@@ -90,6 +91,8 @@ pub async fn handle(
         HotRpc::CompleteTaskInputs => Box::pin(put_checkpoint::complete_inputs(frontend, caller, request)).await,
         HotRpc::ListKeyEvents => Box::pin(get_correlated_event::list_events(frontend, caller, request)).await,
         HotRpc::ListKeyWaiters => Box::pin(get_correlated_event::list_waiters(frontend, caller, request)).await,
+        HotRpc::PutBlob => Box::pin(blobs::put(frontend, caller, request)).await,
+        HotRpc::GetBlobChunk => Box::pin(blobs::get_chunk(frontend, caller, request)).await,
         HotRpc::ReadRows => Box::pin(put_checkpoint::read_rows(frontend, caller, request)).await,
         HotRpc::StageRows => Box::pin(put_checkpoint::stage_rows(frontend, caller, request)).await,
         HotRpc::ReportProgress => Box::pin(run_watches::report_progress(frontend, caller, request)).await,

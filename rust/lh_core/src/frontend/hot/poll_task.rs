@@ -5,7 +5,7 @@
 //! 10,000 waiting workers cost no thread and no second task each.
 
 use std::{
-    collections::BTreeSet,
+    collections::BTreeMap,
     pin::Pin,
     sync::{Arc, atomic::Ordering::Relaxed},
     task::{Context, Poll, ready},
@@ -39,7 +39,7 @@ use crate::{
         },
         hot::decode,
         ids::required_task_def,
-        limits,
+        inline_blobs, limits,
         outgoing_responses::ResponseSender,
         outstanding_tasks::OutstandingTasks,
         routes, status,
@@ -80,7 +80,7 @@ impl HalfCloseStatus {
 
 /// Opens the stream of an authorized caller, which has sent these headers on this connection.
 pub fn open(
-    frontend: &Frontend,
+    frontend: Arc<Frontend>,
     caller: Caller,
     (connection, headers): (&ConnectionInfo, &HeaderMap),
     requests: FrameReader<Incoming>,
@@ -98,7 +98,7 @@ pub fn open(
         caller,
         quota_reporter: frontend.quota_reporter.clone(),
         quota_pause: None,
-        task_defs: BTreeSet::new(),
+        task_defs: BTreeMap::new(),
         audit: call_audit,
         outstanding_tasks: frontend.outstanding_tasks.clone(),
         metrics: frontend.metrics.clone(),
@@ -107,10 +107,15 @@ pub fn open(
         requests: Some(requests),
         deliveries,
         held_delivery: None,
+        inlining: None,
         trailers_sent: false,
         response_sender,
+        frontend: frontend.clone(),
     }))
 }
+
+/// Resolves to a task with its files inline, or to `None` if the task has failed because they do not fit.
+type Inlining = Pin<Box<dyn Future<Output = Result<Option<pb::ScheduledTask>, Status>> + Send>>;
 
 /// Both directions of a `PollTask` stream.
 pub struct PollBody {
@@ -119,8 +124,8 @@ pub struct PollBody {
     /// Becomes ready when identities change: permissions can change while a stream is open, which may be months.
     identity_change: IdentityChange,
     caller: Caller,
-    /// The TaskDefs that the stream has polled, whose applications have admitted the caller.
-    task_defs: BTreeSet<String>,
+    /// The TaskDefs that the stream has polled, whose applications have admitted the caller, each with its first poll.
+    task_defs: BTreeMap<String, pb::PollTaskRequest>,
     /// The token that must be valid when a task is sent; `None` if callers need none.
     token: Option<StreamToken>,
     quota_reporter: Arc<QuotaReporter>,
@@ -136,6 +141,9 @@ pub struct PollBody {
     deliveries: UnboundedReceiver<Delivery>,
     /// A delivery that was received and not processed yet.
     held_delivery: Option<Delivery>,
+    /// Reads the files of the task in `held_delivery` for a worker that cannot do that itself.
+    inlining: Option<Inlining>,
+    frontend: Arc<Frontend>,
     /// The stream has ended.
     trailers_sent: bool,
     response_sender: ResponseSender,
@@ -158,6 +166,18 @@ impl PollBody {
         {
             return self.finish(Err(refusal));
         }
+        if let Some(Delivery::Task { task, .. }) = &self.held_delivery
+            && self.needs_inlining(task)
+        {
+            return match ready!(self.poll_inlined(context)) {
+                Ok(Some(tasks)) => Poll::Ready(Some(Frame::data(tasks))),
+                Ok(None) => {
+                    context.waker().wake_by_ref();
+                    Poll::Pending
+                }
+                Err(refusal) => self.finish(Err(refusal)),
+            };
+        }
         match self.held_delivery.take() {
             Some(Delivery::Task { task, .. }) => match self.send(*task) {
                 Ok(tasks) => Poll::Ready(Some(Frame::data(tasks))),
@@ -172,6 +192,28 @@ impl PollBody {
         }
     }
 
+    fn needs_inlining(&self, task: &pb::ScheduledTask) -> bool {
+        !self.caller.takes_blob_names && inline_blobs::names_blob(task)
+    }
+
+    /// Encodes the held task once its files are inline. If it has failed instead, its poll waits for another task.
+    fn poll_inlined(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Bytes>, Status>> {
+        let Some(Delivery::Task { task, .. }) = &self.held_delivery else { return Poll::Ready(Ok(None)) };
+        let inlining = self.inlining.get_or_insert_with(|| {
+            let (frontend, caller, task) = (self.frontend.clone(), self.caller.clone(), (**task).clone());
+            Box::pin(async move { inline_blobs::in_task(&frontend, &caller, task).await })
+        });
+        let inlined = ready!(inlining.as_mut().poll(context))?;
+        let poll = task.task_def_id.as_ref().and_then(|id| self.task_defs.get(&id.name)).cloned();
+        (self.inlining, self.held_delivery) = (None, None);
+        if let Some(task) = inlined {
+            return Poll::Ready(self.send(task).map(Some));
+        }
+        self.polls.on_tasks_read(self.stream, 1);
+        let enqueued = poll.map_or(Ok(()), |poll| self.polls.enqueue(self.stream, poll));
+        Poll::Ready(enqueued.map(|()| None).map_err(|error| status::from_shard_error(&error)))
+    }
+
     /// Encodes this task and those that are queued after it as one chunk.
     fn send(&mut self, first: pb::ScheduledTask) -> Result<Bytes, Status> {
         let (mut responses, mut tasks, mut next) = (FrameBuffer::default(), 0, Some(first));
@@ -182,7 +224,7 @@ impl PollBody {
             tasks += 1;
             if responses.byte_len() < limits::TASK_FRAME_BYTES {
                 match self.deliveries.try_recv() {
-                    Ok(Delivery::Task { task, .. }) => next = Some(*task),
+                    Ok(Delivery::Task { task, .. }) if !self.needs_inlining(&task) => next = Some(*task),
                     other => self.held_delivery = other.ok(),
                 }
             }
@@ -201,7 +243,7 @@ impl PollBody {
             if let Some(route) = routes::find("PollTask") {
                 self.identities.recheck_permission(&self.caller, route)?;
             }
-            for task_def in &self.task_defs {
+            for task_def in self.task_defs.keys() {
                 self.identities.snapshot().admit_poll(&self.caller, task_def)?;
             }
         }
@@ -229,9 +271,9 @@ impl PollBody {
                     // be served.
                     required_task_def(request.task_def_id.as_ref(), "task_def_id")?;
                     let guarding = step_queues::guarding_task_def(&request);
-                    if !self.task_defs.contains(&*guarding) {
+                    if !self.task_defs.contains_key(&*guarding) {
                         self.identities.snapshot().admit_poll(&self.caller, &guarding)?;
-                        self.task_defs.insert(guarding.into_owned());
+                        self.task_defs.insert(guarding.into_owned(), request.clone());
                     }
                     self.outstanding_tasks.on_polled(&request);
                     self.polls.enqueue(self.stream, request).map_err(|error| status::from_shard_error(&error))?;

@@ -27,7 +27,7 @@ pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
 }
 
 /// Checks and proposes a report that was decoded from `request`.
-pub(super) async fn propose(
+pub(in crate::frontend) async fn propose(
     frontend: &Frontend,
     caller: &Caller,
     mut report: pb::ReportTaskRun,

@@ -112,6 +112,9 @@ pub fn check_admission(
     if level == AdmissionLevel::Nothing {
         return Some(ShardError::Exhausted("the server is overloaded".to_owned()));
     }
+    if class == AdmissionClass::Upload && disk_space == DiskSpace::Low {
+        return Some(disk_full(command, "the disk of the server is nearly full; it refuses files"));
+    }
     if is_new_work && disk_space == DiskSpace::Low {
         return Some(disk_full(command, "the disk of the server is nearly full; it refuses new runs and definitions"));
     }

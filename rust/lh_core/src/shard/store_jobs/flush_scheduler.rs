@@ -193,7 +193,9 @@ impl<C: Consensus> ReplicaCore<C> {
 
     fn is_flush_due(&self) -> bool {
         self.flushes.dirty_since.is_some_and(|since| {
-            since.elapsed() >= self.flush_delay() || self.exceeds_memory_by(limits::OVERSIZE_FLUSH_DIVISOR)
+            since.elapsed() >= self.flush_delay()
+                || self.parts.state.pending_blob_bytes() >= limits::FLUSH_BLOB_BYTES
+                || self.exceeds_memory_by(limits::OVERSIZE_FLUSH_DIVISOR)
         })
     }
 

@@ -111,7 +111,8 @@ pub(crate) fn of_values(values: &BTreeMap<String, pb::VariableValue>) -> InputDi
     InputDigests { digests: inputs.map(|(name, value)| (name.clone(), digest(value))).collect() }
 }
 
-/// Returns a digest of a value that does not depend on the order of its fields, or on the form of its numbers.
+/// Returns a digest of a value that does not depend on the order of its fields, the form of its numbers, or the
+/// uploads that have brought its files.
 pub(crate) fn digest(value: &pb::VariableValue) -> u64 {
     match json::from_value(value) {
         Ok(mut data) => {
@@ -121,7 +122,7 @@ pub(crate) fn digest(value: &pb::VariableValue) -> u64 {
             if !secrets.is_empty() {
                 data = serde_json::json!([data, secrets]);
             }
-            xxh3_64(data.to_string().as_bytes())
+            xxh3_64(&crate::blobs::name::without_keys(data.to_string().as_bytes()))
         }
         Err(_) => {
             let plain = pb::VariableValue { value: value.value.clone(), type_notes: Vec::new() };

@@ -227,6 +227,9 @@ fn copy(
     let bound = state.bind(&key::run(&old.tenant, new_id), record, 0);
     let mut run = Box::new(bound.map_err(|error| damaged(error.0))?);
     run.stored = StoreState::default();
+    // The state of a Python workflow is compressed, so the record does not show all the blobs that it names.
+    run.history.held_blobs.clone_from(&old.history.held_blobs);
+    run.history.lasting_blobs.clone_from(&old.history.lasting_blobs);
     (run.reported_status, run.history.incarnation) = (None, incarnation);
     Ok(run)
 }

@@ -117,6 +117,8 @@ pub fn next_generation(mut old: Box<Run>, renewal: Renewal, context: &mut Contex
     if old.has_lasting_workflow_events() {
         let bytes = run.events.inherit_workflow_events(&mut old.events);
         run.add_grown_bytes(bytes);
+        run.history.held_blobs.clone_from(&old.history.lasting_blobs);
+        run.history.lasting_blobs = std::mem::take(&mut old.history.lasting_blobs);
     }
     pass_events(&old, renewal.unread, &mut run, context);
     if context.machine_version.is_at_least(UNFINISHED_EVENTS) {

@@ -95,6 +95,7 @@ pub fn encode(run: &mut Run, is_short: bool) -> Vec<u8> {
         TreeRecord::SignatureLedger(ledger) => writer.put_message(571, &**ledger),
         TreeRecord::LegalHolds(holds) => writer.put_message(701, &**holds),
         TreeRecord::HeldItem(item) => writer.put_bytes(702, item),
+        TreeRecord::Blob(blob) => writer.put_message(940, &**blob),
     }
     if let Some(migration) = &run.migration {
         writer.put_message(70, &migration.to_record());
@@ -236,9 +237,11 @@ pub fn into_run(
         signature_ledger,
         legal_holds,
         held_item,
+        blob,
     } = record;
     let wf_run = wf_run.unwrap_or_default();
     let kind = TreeRecord::of_case(kept_signature, signature_ledger, legal_holds, held_item)
+        .or(blob.map(TreeRecord::Blob))
         .unwrap_or_else(|| TreeRecord::of_stored(spec.uid != 0, correlation, schedule));
     let children = crate::run::related_runs::by_id(children);
     let mut run = Run {

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    internal::{self, Correlation, KeptSignature, LegalHolds, Schedule, SignatureLedger},
+    internal::{self, Blob, Correlation, KeptSignature, LegalHolds, Schedule, SignatureLedger},
     key,
     node::thread_waits::ThreadWaits,
     pb,
@@ -36,6 +36,8 @@ pub enum TreeRecord {
     LegalHolds(Box<LegalHolds>),
     /// A serialized `HeldItem`, which only a legal hold has kept.
     HeldItem(Vec<u8>),
+    /// A blob, whose chunks follow its record.
+    Blob(Box<Blob>),
 }
 
 impl TreeRecord {
@@ -76,6 +78,11 @@ impl TreeRecord {
             *self = Self::CorrelationKey(Box::default());
         }
         self.correlation_mut().expect("it is one now")
+    }
+
+    /// Returns the state of the blob.
+    pub fn blob(&self) -> Option<&Blob> {
+        if let Self::Blob(blob) = self { Some(blob) } else { None }
     }
 
     /// Returns the schedule.

@@ -150,7 +150,10 @@ fn replace_files(content: &mut Json, recorded_json: &str) {
         Json::String(text) => {
             // A Pydantic model stores a file as its text if that is UTF-8.
             let readings = [STANDARD.decode(&*text).ok(), URL_SAFE.decode(&*text).ok(), Some(text.as_bytes().to_vec())];
-            let mut files = readings.into_iter().flatten().map(|file| (file.len(), sha256_text(&file)));
+            let blob =
+                crate::blobs::name::BlobName::parse(text).map(|name| (name.size as usize, name.sha256.to_owned()));
+            let mut files =
+                blob.into_iter().chain(readings.into_iter().flatten().map(|it| (it.len(), sha256_text(&it))));
             if let Some((size, sha256)) = files.find(|(size, hash)| *size > 0 && recorded_json.contains(hash)) {
                 *content = serde_json::json!({"size": size, "sha256": sha256});
             }

@@ -389,6 +389,7 @@ pub fn throw(
     content: pb::VariableValue,
     context: &mut Context<'_>,
 ) {
+    crate::blobs::holders::hold_lasting(run, &content);
     let node_run_id = run.node_run_id(node_ref);
     let event = pb::WorkflowEvent {
         id: Some(id.clone()),

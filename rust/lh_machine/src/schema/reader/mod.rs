@@ -22,7 +22,7 @@ use super::{
     decimal::ExactNumber,
     rule::{LengthBounds, ListRule, MapRule, Rule, RuleKind, Schema},
 };
-use crate::{MachineVersion, version::STRICT_SCHEMAS};
+use crate::{MachineVersion, blobs::name::BlobName, version::BLOBS, version::STRICT_SCHEMAS};
 
 /// The budget of steps for any value, and the further steps for each of its bytes. A step is the visit of a part or a
 /// field. Only nested unions whose members look the same can exceed the budget.
@@ -237,6 +237,10 @@ impl<'a> Reader<'a> {
 
     fn read(&mut self, rule: &Rule, data: &Data<'_>, outer: Strictness) -> Result<(), Mismatch> {
         self.spend(if self.depth < DEPTH_MAX { 1 } else { usize::MAX })?;
+        if rule.takes_bytes() && self.version.is_at_least(BLOBS) && data.text().and_then(BlobName::parse).is_some() {
+            let refusal = || Mismatch::new("is an uploaded file, which only a durable.File can take");
+            return if rule.is_streamed { self.copy(data) } else { Err(refusal()) };
+        }
         if rule.is_unchecked && !self.follows_hints {
             return self.read_unchecked(rule, data, outer);
         }

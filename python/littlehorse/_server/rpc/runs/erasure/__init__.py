@@ -5,6 +5,7 @@
 * `search`: FindWfRunsByValue, which reads all records of the tenant and its change feed.
 * `deletion`: EraseWfRuns, which deletes runs and their changes.
 * `recording` and `repetition`: record an erasure, and repeat it after a restore.
+* `blobs`: deletes their files without delay.
 * `repeated_search`: finds in restored data what had been deleted before the erasure.
 * `signed_cases`: finds the trees that only an override erases.
 * `server_records`: repairs, saved views and other metadata that quote the value.

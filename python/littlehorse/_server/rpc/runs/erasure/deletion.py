@@ -12,6 +12,7 @@ from littlehorse._server.errors import Code, RpcError, invalid
 from littlehorse._server.internal.command_pb2 import Command, EraseChanges
 from littlehorse._server.internal.record_pb2 import Changes
 from littlehorse._server.rpc.runs.erasure import recording, server_records
+from littlehorse._server.rpc.runs.erasure.blobs import erasures_of_blobs
 from littlehorse._server.rpc.runs.erasure.feed_records import feed_records, runs_in
 from littlehorse._server.rpc.runs.erasure.matching import Subject
 from littlehorse._server.rpc.runs.erasure.signed_cases import signed_roots
@@ -37,7 +38,7 @@ COMMAND_BYTES = 1 << 20
 
 
 def erase(services: Services, call: Call, request: EraseWfRunsRequest) -> EraseWfRunsResponse:
-    """Deletes the runs, their signatures, and their changes in the change feed, where a notice replaces them."""
+    """Deletes the runs, their signatures and files, and their changes in the feed, where a notice replaces them."""
     for field in ("wf_runs", "correlated_events", "schedules"):
         if len(getattr(request, field)) > ERASED_MAX:
             raise invalid(f"{field} must contain at most {ERASED_MAX} ids.")
@@ -68,6 +69,8 @@ def delete(services: Services, tenant: str, request: EraseWfRunsRequest) -> int:
         command = Command(tenant=tenant, erase_changes=EraseChanges(early_events=id))
         propose(services, _shard_of(services, tenant, id), [command])
     delete_kept(services, tenant, request.wf_runs)
+    for shard, commands in erasures_of_blobs(services, tenant, by_shard).items():
+        propose(services, shard, commands)
     # A run that has moved has changes in the feeds of several shards.
     shards = range(count_shards_with_runs(services))
     removed = sum(_erase_changes(services, tenant, shard, request) for shard in shards)

@@ -29,6 +29,7 @@ from littlehorse._server.search.run_index import open_index, whole_record
 from littlehorse._server.search.store_views import refuse_if_stopped
 from littlehorse._server.search.tree_lookup import count_shards_with_runs, shards_of_tree
 from littlehorse._server.services import Services
+from littlehorse._server.storage.tree_keys import without_blobs
 from littlehorse.model import (
     CorrelatedEventId,
     DeleteCorrelatedEventRequest,
@@ -171,7 +172,8 @@ class _Repetition:
         keys = self._services.keys
         prefix = keys.trees_prefix(self._tenant)
         # Ids are text without the byte 0xFF.
-        for path, records in groupby(view.scan(prefix, prefix + b"\xff"), lambda it: tuple(keys.run_path_of(it[0]))):
+        stored = without_blobs(view, prefix, prefix + b"\xff")
+        for path, records in groupby(stored, lambda it: tuple(keys.run_path_of(it[0]))):
             erased_ms, is_below_found = self._time_of(path), path[:-1] in self._found
             if not (erased_ms or is_below_found or self._schedules):
                 continue

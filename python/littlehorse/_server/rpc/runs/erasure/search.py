@@ -37,6 +37,7 @@ from littlehorse._server.search.run_index import RunIndex, open_index, whole_rec
 from littlehorse._server.search.store_views import SEARCH_SECONDS
 from littlehorse._server.search.tree_lookup import count_shards_with_runs
 from littlehorse._server.services import Services
+from littlehorse._server.storage.tree_keys import without_blobs
 from littlehorse._text.run_ids import run_name
 from littlehorse.model import (
     Checkpoint,
@@ -146,7 +147,7 @@ class _Page:
             self._services.stores[shard].view(time.monotonic() + SEARCH_SECONDS) as view,
         ):
             # Ids are text without the byte 0xFF.
-            records = view.scan(start or prefix, prefix + b"\xff")
+            records = without_blobs(view, start or prefix, prefix + b"\xff")
             for path, of_run in groupby(records, key=lambda record: tuple(keys.run_path_of(record[0]))):
                 if path[0] != root:
                     if root is not None and self._is_full:
