@@ -126,16 +126,17 @@ def uploaded(client: Client, seed: object) -> File:
     return client.upload(content(seed, SIZE), f"{seed}.bin")
 
 
-def result_of[R](run: Run[R]) -> R:
+def result_of(run: Run[Any]) -> Any:
     return run.result(timeout=DEADLINE_SECONDS)
 
 
-type Holder = tuple[File, Callable[[], object]]
+Holder = tuple[File, Callable[[], object]]
 """A file, and what deletes the only thing that has it."""
 
 
 def as_input(client: Client) -> Holder:
-    return (file := uploaded(client, "input")), lambda run=client.start(keeping, file): run.delete(force=True)
+    run = client.start(keeping, file := uploaded(client, "input"))
+    return file, lambda: run.delete(force=True)
 
 
 def as_event(client: Client) -> Holder:

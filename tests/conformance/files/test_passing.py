@@ -181,7 +181,7 @@ def test_a_file_passes_through_every_kind_of_value_unread(client: Client, downlo
     run.send_event("more", event := replace(value, anything=None))  # the classes in an event come from its annotation
     described = ("0.pdf", SIZE, hashlib.sha256(content(0)).hexdigest())
     assert run.result(timeout=DEADLINE_SECONDS) == [value, event, (dossier, files, first, first), described]
-    assert run.wait_for_event("seen", File) == first
+    assert [it.content for it in run.events("seen", File)] == [first]
     assert downloads == []
 
 
