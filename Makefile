@@ -253,7 +253,7 @@ fuzz-edge: build $(STAMPS)/fuzz ## the same for the Python edge, with atheris (S
 
 sim: $(STAMPS)/requirements ## replay a seed of the simulator (SEED=7), or run many (SEEDS=500); of a cluster with SERVERS=3, with three copies that move by SERVERS=5 MOVES=1, with runs that move between shards by SLOTS=1, with Python's activations by SCRIPTS=1, with late reports by LATE=1, with long outages by OUTAGES=1
 	@cargo run --locked --profile sim --quiet -p lh_sim -- $(if $(SEED),--seed $(SEED),--seeds $(or $(SEEDS),500)) \
-		--servers $(or $(SERVERS),1) $(if $(MOVES),--moves) $(if $(SLOTS),--slots) $(if $(SCRIPTS),--scripts) $(if $(LATE),--late) $(if $(OUTAGES),--outages)
+		--servers $(or $(SERVERS),1) $(if $(MOVES),--moves) $(if $(SLOTS),--slots) $(if $(SCRIPTS),--scripts) $(if $(LATE),--late) $(if $(FILES),--files) $(if $(OUTAGES),--outages)
 
 sim-mutants: $(STAMPS)/requirements ## count the seeds in which the simulator finds each planted bug (SEEDS=100)
 	@cargo run --locked --profile sim --quiet -p lh_sim -- mutants --seeds $(or $(SEEDS),100)

@@ -23,7 +23,7 @@ use crate::{
         disk::SimulatedDisk,
         store::{SimulatedStore, StoreEntries},
     },
-    load::schedules,
+    load::{files, schedules},
     replay,
     simulated_server::SimulatedServer,
     simulation::Simulation,
@@ -141,6 +141,7 @@ fn check_contents(simulation: &Simulation, stores: &[SimulatedStore]) -> Vec<Vio
         .flat_map(|run| stores.iter().filter_map(move |store| leftover_index_entry(run, &store.entries())))
         .collect();
     violations.extend(schedules::check(simulation, stores));
+    violations.extend(files::check(stores));
     for (shard, store) in (0..simulation.plan.run_shards).chain([MachineConfig::META_SHARD]).zip(stores) {
         violations.extend(unknown_definition(shard, &store.entries(), stores));
         if let Some((key, _)) = store.entries().iter().find(|(key, _)| key.first() == Some(&key::TABLE_OUTBOX)) {

@@ -2,7 +2,8 @@
 //!
 //! `lh_sim --seed N` simulates one seed twice and prints its trace hash. `lh_sim --seeds N [--first N]` simulates many.
 //! Both take `--servers N` for a cluster, `--moves` for one in which three servers store each shard and replicas move,
-//! `--slots` for runs that move between shards, `--scripts` for resumable workflows, `--late` for late reports, and
+//! `--slots` for runs that move between shards, `--scripts` for resumable workflows, `--late` for late reports,
+//! `--files` for files that pass between runs and schedules, and
 //! `--outages` for outages that exceed the timeouts of tasks.
 //!
 //! `lh_sim check FILE` checks a recorded history. With `--acknowledged N --ended N`, the history must show at least so
@@ -55,6 +56,7 @@ fn main() -> ExitCode {
         moves_slots: words.contains(&"--slots"),
         has_scripts: words.contains(&"--scripts"),
         has_late_reports: words.contains(&"--late"),
+        has_files: words.contains(&"--files"),
         has_outages: words.contains(&"--outages"),
     };
     if scenario.moves_replicas && scenario.servers < 4 {
@@ -77,8 +79,8 @@ fn main() -> ExitCode {
         (_, _, Some(seeds)) => many(number("--first").unwrap_or(1), seeds, scenario),
         _ => {
             eprintln!(
-                "usage: lh_sim --seed N [--servers N [--moves]] [--slots] [--scripts] [--late] [--outages] [--history] \
-                 | --seeds N [--first N] [--servers N [--moves]] [--slots] [--scripts] [--late] [--outages] \
+                "usage: lh_sim --seed N [--servers N [--moves]] [--slots] [--scripts] [--late] [--files] [--outages] [--history] \
+                 | --seeds N [--first N] [--servers N [--moves]] [--slots] [--scripts] [--late] [--files] [--outages] \
                  | check FILE [--acknowledged N] [--ended N]"
             );
             ExitCode::from(2)

@@ -49,6 +49,8 @@ pub struct Plan {
     pub moves_slots: bool,
     /// Whether most WfSpecs are scripted workflows, which workers execute in activations.
     pub has_scripts: bool,
+    /// Whether a client passes files between runs and schedules.
+    pub has_files: bool,
     /// Whether WfSpecs have only tasks and sleeps, and keep their runs.
     pub has_only_tasks: bool,
     /// Number of further workers that lose contact with each task.
@@ -143,6 +145,7 @@ impl Plan {
             moves_slots: false,
             has_scripts: false,
             has_only_tasks: false,
+            has_files: false,
             late_workers: 0,
             punctual_workers: 0,
             refusal_ms: None,

@@ -73,6 +73,8 @@ pub struct Scenario {
     pub has_scripts: bool,
     /// Whether most attempts end while their workers are out of contact.
     pub has_late_reports: bool,
+    /// Whether runs and schedules have files.
+    pub has_files: bool,
     /// Whether disks are full, reports are refused and clocks jump for longer than the timeouts of tasks.
     pub has_outages: bool,
 }
@@ -86,6 +88,7 @@ impl Scenario {
             moves_slots: false,
             has_scripts: false,
             has_late_reports: false,
+            has_files: false,
             has_outages: false,
         }
     }
@@ -144,6 +147,7 @@ pub fn run(seed: u64, scenario: Scenario) -> Report {
     let plan = Plan::new(&mut random);
     let plan = if scenario.moves_slots { plan.with_slot_moves() } else { plan };
     let plan = if scenario.has_scripts { plan.with_scripts() } else { plan };
+    let plan = Plan { has_files: scenario.has_files, ..plan };
     let plan = if scenario.has_late_reports { Plan { late_workers: 2 * plan.workers, ..plan } } else { plan };
     let plan = if scenario.servers > 1 { plan.with_servers(scenario.servers, &mut random) } else { plan };
     let plan = if scenario.moves_replicas { plan.with_moves(&mut random) } else { plan };
@@ -287,6 +291,9 @@ fn spawn_clients(
     clients.spawn(user_task_users::handle_user_tasks(simulation.clone(), random.fork()));
     clients.spawn(run_operators::operate(simulation.clone(), random.fork()));
     clients.spawn(schedules::create_schedules(simulation.clone(), random.fork()));
+    if simulation.plan.has_files {
+        clients.spawn(crate::load::files::pass_files(simulation.clone(), random.fork()));
+    }
     let mut awaiters = JoinSet::new();
     for number in 0..simulation.plan.runs {
         if random.chance(simulation.plan.awaited_percent) {

@@ -105,6 +105,15 @@ fn no_seed_with_late_reports_finds_a_violation() {
     assert!(late_results > 0, "the seeds did something");
 }
 
+/// The same while files pass between runs and schedules, which move between shards (I30; 03/E-9403, E-9404).
+#[test]
+fn no_seed_with_files_finds_a_violation() {
+    for seed in 1..=3 {
+        let report = run::run(seed, Scenario { has_files: true, moves_slots: true, ..Scenario::of(1) });
+        assert!(report.violations.is_empty(), "seed {seed}: {:?}", report.violations);
+    }
+}
+
 /// After a failed sync a server must not trust what it reads of the last write. If the log is not rewritten at
 /// the start, some seeds lose acknowledged work.
 #[test]

@@ -2,6 +2,7 @@
 
 pub(super) mod clients;
 pub(super) mod event_awaiters;
+pub(super) mod files;
 mod heartbeats;
 pub(super) mod late_workers;
 pub(super) mod punctual_workers;

@@ -82,6 +82,7 @@ fn quotas_count_commands() {
         "PutLimit",
         "PutNotificationChannel",
         "PutPerson",
+        "PutBlob",
         "PutSavedView",
         "PutTaskDefWithSchema",
         "PutWebhook",
