@@ -48,7 +48,7 @@ class ReportTooLarge(Exception):
         super().__init__(
             f"{what} is too large: its message has {size:,} bytes. A server reads at most "
             f"{settings.REPORT_MAX_BYTES:,} bytes and stores values of up to {STORED_VALUE_MAX_BYTES:,}. Store the "
-            "data elsewhere and return its location."
+            "data elsewhere and return its location, or return File.upload(data, name)."
         )
 
 

@@ -126,3 +126,19 @@ def test_a_copy_from_before_a_move_of_runs_is_refused() -> None:
     for table in (SlotTable(shards=4), SlotTable(shards=3, move=SlotMove(source=0, target=2))):
         with pytest.raises(CopyError, match="Runs have moved"):
             require_same_slots(0, AppliedRecord(), 3, table)
+
+
+@pytest.mark.parametrize(("run_shard", "blob_shard"), [(LOST, KEPT), (KEPT, LOST)])
+@pytest.mark.parametrize(("has_it", "knows_it"), [(True, False), (False, True), (True, True)])
+def test_a_blob_follows_its_holders(run_shard: int, blob_shard: int, has_it: bool, knows_it: bool) -> None:
+    """03/E-9403. A blob that did not know a holder would be deleted too early, and one with a lost holder never."""
+    links = _links()
+    links[run_shard].blob_holds = [End("default", "ab" * 16, "7", blob_shard)] * has_it
+    links[blob_shard].blob_holders = [End("default", "ab" * 16, "7", run_shard)] * knows_it
+    links[LOST].blobs = [(b"Tblob".hex(), "01")]
+    changes = plan_repairs(links, [LOST], NOW_MS)[LOST].changes
+    assert RunRecord.FromString((changes.pop(b"Tblob") or b"")[1:]).blob.leased_at_ms == NOW_MS
+    entries = [OutboxEntry.FromString((it or b"")[1:]) for it in changes.values()]
+    sent = [(it.target_shard, Command.FromString(it.command).receive_message.hold_blob) for it in entries]
+    expected = [] if has_it == knows_it else [(blob_shard, 7, knows_it)]
+    assert [(shard, hold.holder, hold.is_released) for shard, hold in sent] == expected

@@ -191,3 +191,16 @@ def test_admin_rpcs_need_their_permissions(callers: Callers) -> None:
         return found
 
     assert not check_each(problems, ADMIN_RPCS | WATCH_RPCS)
+
+
+def test_files_need_a_right_in_the_tenant(callers: Callers) -> None:
+    """03/E-9402, E-9405: an upload needs a right with which a file can be passed on, and a download any right."""
+
+    def opened(rpc: str) -> list[tuple[str, str]]:
+        path = f"lhadmin.Admin/{rpc}"
+        assert [callers.code(caller, path) for caller in (None, "nobody", "of-acme")] == ["UNAUTHENTICATED", *[REFUSED] * 2]
+        return [grant for grant in SINGLE_PERMISSIONS if callers.code(principal_with(grant), path) != REFUSED]
+
+    resources = ("ACL_WORKFLOW", "ACL_TASK", "ACL_EXTERNAL_EVENT", "ACL_USER_TASK")
+    assert set(opened("PutBlob")) == {(resource, "RUN") for resource in resources}
+    assert opened("GetBlobChunk") == SINGLE_PERMISSIONS
