@@ -10,14 +10,14 @@ from pathlib import Path
 import grpc
 import pytest
 
-from littlehorse._server.backup.recovery.links import read_links
-from littlehorse._server.cluster.placement.slot_plan import SLOTS
-from littlehorse._server.storage.data_copy import open_stores
-from littlehorse._server.storage.data_dir import DataDir
 from littlehorse._cli.main import main
 from littlehorse._connection.admin.admin_pb2 import ClusterStatusRequest
 from littlehorse._connection.admin.client import calls_on
 from littlehorse._connection.rpc_table import RPC
+from littlehorse._server.backup.recovery.links import read_links
+from littlehorse._server.cluster.placement.slot_plan import SLOTS
+from littlehorse._server.storage.data_copy import open_stores
+from littlehorse._server.storage.data_dir import DataDir
 from littlehorse._server.storage.key_source import FILE_VARIABLE
 from littlehorse._values.files.content import blob_of
 from littlehorse.client import Client, ClientError
@@ -160,7 +160,7 @@ def test_a_full_disk_refuses_an_upload_and_loses_nothing(tmp_path: Path) -> None
         with connected(server.start()) as client:
             filed(client, client.upload(content("kept"), "kept.bin"))
             filler = fill(disk, leave=100 * MIB)
-            with pytest.raises(ClientError, match="the disk of the server is (nearly )?full"):
+            with pytest.raises(ClientError, match=r"the disk of the server is (nearly )?full"):
                 client.upload(content("large", 120 * MIB), "large.bin")
             assert contents_of_case(client) == [content("kept")]
             filler.unlink()

@@ -83,7 +83,9 @@ def test_a_published_client_reads_a_file_inline_but_a_text_as_it_is(
     file = client.upload(content("read"), "a.pdf")
     remark = json.dumps({"content": str(name_of(file))})
     run = client.start(archiving, file, remark)
-    found = {it.id.name: it.value for it in stub.ListVariables(model.ListVariablesRequest(wf_run_id=run.wf_run_id)).results}
+    found = {
+        it.id.name: it.value for it in stub.ListVariables(model.ListVariablesRequest(wf_run_id=run.wf_run_id)).results
+    }
     assert (json.loads(found["file"].json_obj), found["remark"].str) == (inline("a.pdf", content("read")), remark)
 
 

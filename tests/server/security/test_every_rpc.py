@@ -198,7 +198,10 @@ def test_files_need_a_right_in_the_tenant(callers: Callers) -> None:
 
     def opened(rpc: str) -> list[tuple[str, str]]:
         path = f"lhadmin.Admin/{rpc}"
-        assert [callers.code(caller, path) for caller in (None, "nobody", "of-acme")] == ["UNAUTHENTICATED", *[REFUSED] * 2]
+        assert [callers.code(caller, path) for caller in (None, "nobody", "of-acme")] == [
+            "UNAUTHENTICATED",
+            *[REFUSED] * 2,
+        ]
         return [grant for grant in SINGLE_PERMISSIONS if callers.code(principal_with(grant), path) != REFUSED]
 
     resources = ("ACL_WORKFLOW", "ACL_TASK", "ACL_EXTERNAL_EVENT", "ACL_USER_TASK")
