@@ -9,12 +9,16 @@ import pickle
 import random
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
+from pydantic import BaseModel
+from pydantic_core import to_jsonable_python
 
 from littlehorse._values.files import upload
 from littlehorse._values.files.content import blob_of
 from littlehorse._values.files.stores import CHUNK_BYTES
+from littlehorse.agents.recorded_values import decode, encode, encode_state
 from littlehorse.durable import File
 from littlehorse.testing import World
 
@@ -77,3 +81,16 @@ def test_bad_sources_are_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     monkeypatch.setattr(upload, "FILE_BYTES_MAX", CHUNK_BYTES)
     with pytest.raises(ValueError, match="at most"):
         File.upload(io.BytesIO(bytes(CHUNK_BYTES + 1)), "endless.bin")
+
+
+class Envelope(BaseModel):
+    anything: Any
+
+
+def test_pydantic_writes_the_name_without_an_annotation() -> None:
+    """Agents record the results of tools in this way. Reading `content` would copy the whole file into the record."""
+    file = File.upload(b"scanned", "a.pdf")
+    written = {"name": "a.pdf", "content": str(blob_of(file))}
+    assert to_jsonable_python([file, File("b.txt", b"b")]) == [written, {"name": "b.txt", "content": "b"}]
+    assert Envelope(anything={"scan": file}).model_dump(mode="json") == {"anything": {"scan": written}}
+    assert [blob_of(decode(encoder(file))) for encoder in (encode, encode_state)] == [blob_of(file)] * 2

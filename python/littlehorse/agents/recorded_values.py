@@ -24,6 +24,7 @@ from pydantic_core import PydanticCustomError, PydanticSerializationError, to_js
 
 from littlehorse._text.stored_modules import present_module
 from littlehorse._values.classes import declared_fields, former_names
+from littlehorse._values.files.content import stored_field
 from littlehorse.agents.renamed_fields import require_same_fields
 
 _COLLECTIONS: dict[str, Any] = {"tuple": tuple, "set": set, "frozenset": frozenset}
@@ -80,7 +81,7 @@ def attributes_of(value: Any) -> dict[str, Any]:
     if isinstance(value, BaseModel):
         return found | (value.__pydantic_extra__ or {}) | (value.__pydantic_private__ or {})
     names = [field.name for field in fields(value)] if is_dataclass(value) else []
-    return found | {name: getattr(value, name) for name in names if hasattr(value, name)}
+    return found | {name: it for name in names if (it := stored_field(value, name, MISSING)) is not MISSING}
 
 
 def _encode(value: Any, encode: Callable[[Any], Any]) -> Any:

@@ -9,9 +9,11 @@ from typing import Any
 import pytest
 
 from littlehorse._cli.main import main
+from littlehorse.agents import DurableLoop, Loop
 from littlehorse.client import Client, InvalidRequest, Run, RunFailed
-from littlehorse.durable import File, ask, ask_signed, emit, receive, send_event, task, workflow
+from littlehorse.durable import CONTEXT, File, ask, ask_signed, emit, on_request, receive, send_event, task, workflow
 from littlehorse.exceptions import LHTaskException
+from littlehorse.worker import WorkerContext
 from tests.conformance.files.support import connected, content, is_stored, working
 from tests.conformance.sites import Site, open_site
 from tests.durable.signed_forms.forms import open_form
@@ -109,6 +111,42 @@ async def about(person: str, file: File) -> None:
     pass
 
 
+@workflow
+async def exchanging() -> None:
+    @on_request("exchange")
+    async def exchange(file: File) -> list[File]:
+        return [file, await produce("exchanged")]
+
+    await receive("end", str)
+
+
+MADE: list[File] = []
+"""Files that are in no result. The workers of these tests run in the same process."""
+
+
+@task
+def stage(context: WorkerContext = CONTEXT) -> None:
+    MADE.append(context.checkpoint(lambda _: File.upload(content("staged", SIZE), "staged.bin"), key="upload"))
+
+
+@dataclass
+class Desk:
+    files: list[File]
+
+
+async def drafting(loop: Loop[Desk], prompt: str) -> str:
+    def draft() -> File | None:
+        MADE.append(file := File.upload(content(prompt, SIZE), "draft.bin"))
+        return file if prompt == "return it" else loop.deps.files.append(file)
+
+    await loop.tool("draft", {}, draft)
+    await loop.approve("send", {})
+    return "sent"
+
+
+drafter = DurableLoop(drafting, name="drafter", approvers="office", deps_type=Desk)
+
+
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     with open_site(tmp_path_factory.mktemp("data")) as site:
@@ -118,7 +156,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
 @pytest.fixture(scope="module")
 def client(site: Site) -> Iterator[Client]:
     workflows = keeping, receiving, delegating, distributing, asking, signing, renewing, relay, storing, about
-    with connected(site.server.address) as client, working(*workflows):
+    with connected(site.server.address) as client, working(*workflows, exchanging, stage, drafter):
         yield client
 
 
@@ -210,6 +248,36 @@ def as_history_of_rerun(client: Client) -> Holder:
 def as_input_of_schedule(client: Client) -> Holder:
     file = uploaded(client, "schedule")
     return file, client.schedule(keeping, every=timedelta(days=300), key="rare", inputs={"file": file}).delete
+
+
+def as_request(client: Client) -> Holder:
+    run = client.start(exchanging)
+    run.request("exchange", file := uploaded(client, "request"))
+    return file, lambda: run.delete(force=True)
+
+
+def as_reply(client: Client) -> Holder:
+    run = client.start(exchanging)
+    return run.request("exchange", File("a.txt", b"a"), reply=list[File])[1], lambda: run.delete(force=True)
+
+
+def as_checkpoint_of_job(client: Client) -> Holder:
+    result_of(job := client.run_task(stage))
+    return MADE.pop(), job.delete
+
+
+def made_by_agent(client: Client, prompt: str) -> Holder:
+    run = client.start(drafter, prompt, deps=Desk([]))
+    open_form(run, "office")
+    return MADE.pop(), lambda: run.delete(force=True)
+
+
+def as_result_of_tool(client: Client) -> Holder:
+    return made_by_agent(client, "return it")
+
+
+def as_change_by_tool(client: Client) -> Holder:
+    return made_by_agent(client, "leave it on the desk")
 
 
 WAYS = [way for name, way in list(globals().items()) if name.startswith("as_")]

@@ -3,6 +3,7 @@
 import base64
 import json
 import queue
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -99,7 +100,7 @@ def test_neither_a_mask_nor_a_title_shows_a_key(client: Client, stub: model.Litt
         stub.GetWfRun(masked.wf_run_id),
         stub.GetWfRun(titled.wf_run_id),
     )
-    assert not any(b"lhblob:" in it.SerializeToString() for it in reads)
+    assert re.findall(rb".{0,60}lhblob:.{0,130}", b"".join(it.SerializeToString() for it in reads), re.S) == []
     assert "lhblob" not in repr(file)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import hashlib
 import io
 import os
@@ -66,6 +67,21 @@ class FileContent:
             content["schema"] = core_schema.union_schema([name, content["schema"]], mode="left_to_right")
             record["serialization"] = core_schema.wrap_serializer_function_ser_schema(_dumped)
         return schema
+
+    @property
+    def __pydantic_serializer__(self) -> Any:
+        """Makes Pydantic write the name of a blob also where it has no annotation, instead of downloading the file."""
+        if blob_of(self) is None:
+            raise AttributeError("__pydantic_serializer__")
+        return _name_serializer()
+
+
+@functools.cache
+def _name_serializer() -> Any:
+    from pydantic_core import SchemaSerializer, core_schema
+
+    serialization = core_schema.plain_serializer_function_ser_schema(lambda file: dict(vars(file)))
+    return SchemaSerializer(core_schema.any_schema(serialization=serialization))
 
 
 def _dumped(file: object, dump: Callable[[object], object]) -> object:

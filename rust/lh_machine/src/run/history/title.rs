@@ -11,6 +11,7 @@ use serde_json::value::RawValue;
 use crate::{
     MachineVersion,
     admin::{RunTitle, TitlePart},
+    blobs::name::names_in,
     index,
     pb::{self, variable_value::Value},
     run::{Run, VariableRef},
@@ -119,7 +120,8 @@ impl Values {
         self.texts.len() == VALUES_MAX
     }
 
-    /// Adds a text as a browser shows it, so that it can be copied into a search.
+    /// Adds a text as a browser shows it, so that it can be copied into a search. The name of a blob is left out,
+    /// because titles also go into notifications, and a name gives access to its file.
     fn add_text(&mut self, text: &str) {
         let words = text.split_ascii_whitespace().flat_map(|word| " ".chars().chain(word.chars()));
         let mut characters = words.skip(1);
@@ -127,7 +129,7 @@ impl Values {
         if characters.next().is_some() {
             shown.push('…');
         }
-        if !shown.is_empty() && !self.is_full() {
+        if !shown.is_empty() && !self.is_full() && names_in(shown.as_bytes()).next().is_none() {
             self.texts.push(shown);
         }
     }
