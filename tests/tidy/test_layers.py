@@ -120,6 +120,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "notes",
         "registry",
         "converter",
+        "files",
         "classes errors",
         "libraries",
     ),

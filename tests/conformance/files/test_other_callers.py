@@ -116,7 +116,7 @@ def test_only_the_whole_name_reads_a_blob_and_only_in_its_tenant(client: Client,
         assert [code(name), code(name, "rival"), *map(code, others)] == ["OK", *["NOT_FOUND"] * 4]
 
 
-def test_whoever_has_a_name_cannot_change_the_content(client: Client, lh_server_of_session: Server) -> None:
+def test_a_name_gives_no_right_to_change_the_content(client: Client, lh_server_of_session: Server) -> None:
     file = client.upload(content("final"), "a.pdf")
     with Callers(lh_server_of_session.address) as callers:
         for number in (0, 3):

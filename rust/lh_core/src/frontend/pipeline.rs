@@ -25,7 +25,6 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header, request::Parts, uri::Authority};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
-use lh_machine::blobs::name::names_in;
 use lh_machine::pb;
 use pin_project_lite::pin_project;
 use tokio::{
@@ -537,14 +536,7 @@ impl Frontend {
             }),
             Handler::Hot(rpc) => ResponseFuture::unary(async move {
                 let (request, _reservation) = reader.read_unary().await?;
-                if rpc.takes_values() && names_in(&request).next().is_some() {
-                    Box::pin(hot::blobs::keep_named(&frontend, &caller, &request)).await?;
-                }
-                let mut response = hot::handle(&frontend, rpc, &caller, request).await?;
-                if rpc.returns_values() {
-                    response = inline_blobs::in_response(&frontend, &caller, response).await?;
-                }
-                response_sender.send(response, must_send)
+                response_sender.send(hot::blobs::around_call(&frontend, rpc, &caller, request).await?, must_send)
             }),
         };
         response.with_audit(call_audit)

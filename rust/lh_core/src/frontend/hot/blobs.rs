@@ -4,14 +4,20 @@ use bytes::Bytes;
 use lh_machine::{
     Read,
     admin::{BlobContent, GetBlobChunkRequest, PutBlobRequest},
-    blobs::name::{BlobName, id_of_key},
+    blobs::name::{BlobName, id_of_key, names_in},
     internal::{PutBlob, command},
     placement,
 };
 use tonic::{Code, Status};
 
 use crate::frontend::{
-    Caller, Frontend, caller::authorization, connection::frames::EncodedFrames, hot::decode, inline_blobs, status,
+    Caller, Frontend,
+    caller::authorization,
+    connection::frames::EncodedFrames,
+    hot::{self, decode},
+    inline_blobs,
+    routes::HotRpc,
+    status,
 };
 
 /// Handles `PutBlob` once the chunk is durable. The log gets only the digest of the key.
@@ -24,11 +30,25 @@ pub async fn put(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result
     Ok(EncodedFrames::EMPTY)
 }
 
+/// Handles any unary RPC, and takes care of the blobs that its request and its response name.
+pub async fn around_call(
+    frontend: &Frontend,
+    rpc: HotRpc,
+    caller: &Caller,
+    request: Bytes,
+) -> Result<EncodedFrames, Status> {
+    if rpc.takes_values() && names_in(&request).next().is_some() {
+        Box::pin(keep_named(frontend, caller, &request)).await?;
+    }
+    let response = hot::handle(frontend, rpc, caller, request).await?;
+    if rpc.returns_values() { inline_blobs::in_response(frontend, caller, response).await } else { Ok(response) }
+}
+
 /// Keeps the blobs that the values of a request name until its command has been applied (03/E-9404).
 ///
 /// # Errors
 /// `INVALID_ARGUMENT` if one of them is gone, because no acknowledged run may name such a blob.
-pub async fn keep_named(frontend: &Frontend, caller: &Caller, request: &[u8]) -> Result<(), Status> {
+async fn keep_named(frontend: &Frontend, caller: &Caller, request: &[u8]) -> Result<(), Status> {
     let mut replies = Vec::new();
     for name in inline_blobs::names_of_files(request).iter().filter_map(|name| BlobName::parse(name)) {
         let content = Some(BlobContent { size: name.size, sha256: name.sha256.to_owned() });

@@ -239,11 +239,9 @@ pub fn into_run(
         held_item,
         blob,
     } = record;
-    let wf_run = wf_run.unwrap_or_default();
+    let (wf_run, children) = (wf_run.unwrap_or_default(), crate::run::related_runs::by_id(children));
     let kind = TreeRecord::of_case(kept_signature, signature_ledger, legal_holds, held_item)
-        .or(blob.map(TreeRecord::Blob))
-        .unwrap_or_else(|| TreeRecord::of_stored(spec.uid != 0, correlation, schedule));
-    let children = crate::run::related_runs::by_id(children);
+        .unwrap_or_else(|| TreeRecord::of_stored(spec.uid != 0, correlation, schedule, blob));
     let mut run = Run {
         key,
         tenant: tenant.into(),

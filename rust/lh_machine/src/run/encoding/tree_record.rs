@@ -42,12 +42,17 @@ pub enum TreeRecord {
 
 impl TreeRecord {
     /// Determines the kind of a stored record. `is_run` means that it has a WfSpec.
-    pub fn of_stored(is_run: bool, correlation: Option<Correlation>, schedule: Option<Schedule>) -> Self {
+    pub fn of_stored(
+        is_run: bool,
+        correlation: Option<Correlation>,
+        schedule: Option<Schedule>,
+        blob: Option<Box<Blob>>,
+    ) -> Self {
         match (correlation, schedule) {
             _ if is_run => Self::Run,
             (Some(correlation), _) => Self::CorrelationKey(Box::new(correlation)),
             (None, Some(schedule)) => Self::Schedule(Box::new(schedule)),
-            (None, None) => Self::EarlyEvents,
+            (None, None) => blob.map_or(Self::EarlyEvents, Self::Blob),
         }
     }
 
