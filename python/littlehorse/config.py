@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple, overload
 import grpc
 import grpc.aio
 
-from littlehorse._connection import client_settings, proxies, redirection
+from littlehorse._connection import client_settings, proxies, redirection, user_agent
 from littlehorse._connection.call_watch import CallWatch
 from littlehorse._connection.channel_cache import ChannelCache
 from littlehorse._connection.loopback import is_loopback
@@ -25,7 +25,6 @@ from littlehorse._connection.server_choice import (
     probe_channel,
 )
 from littlehorse._connection.trouble import check_certificates
-from littlehorse._connection.user_agent import USER_AGENT
 from littlehorse.client_interceptors import (
     AsyncStreamStreamMetadataInterceptor,
     AsyncStreamUnaryMetadataInterceptor,
@@ -326,7 +325,7 @@ class LHConfig:
         return [
             *([("grpc.http2.ping_timeout_ms", self.grpc_keepalive_timeout_ms)] if has_timeout else []),
             *proxies.channel_options(target),
-            USER_AGENT,
+            user_agent.USER_AGENT,
             ("grpc.keepalive_time_ms", self.grpc_keepalive_time_ms),
             ("grpc.keepalive_timeout_ms", self.grpc_keepalive_timeout_ms),
             ("grpc.keepalive_permit_without_calls", 1),

@@ -62,9 +62,9 @@ def test_an_uploaded_file_behaves_like_one_in_memory() -> None:
 
 
 def test_no_decoder_takes_a_name_for_base64() -> None:
-    for decode in (base64.b64decode, base64.urlsafe_b64decode):
+    for decoder in (base64.b64decode, base64.urlsafe_b64decode):
         with pytest.raises(ValueError, match="cannot be 1 more than a multiple of 4"):
-            decode(str(blob_of(File.upload(b"abc", "a.bin"))))
+            decoder(str(blob_of(File.upload(b"abc", "a.bin"))))
 
 
 def test_bad_sources_are_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

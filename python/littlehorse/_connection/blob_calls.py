@@ -31,7 +31,7 @@ def call_in_order[Request, Response](
 
     The number of concurrent calls grows from one, so that a reader who stops early has requested little.
     """
-    calls: deque[tuple[Request, grpc.Future]] = deque()
+    calls: deque[tuple[Request, grpc.Future[Any]]] = deque()
     finished = 0
 
     def next_response() -> Response:

@@ -18,6 +18,9 @@ from littlehorse._values.files.stores import CHUNK_BYTES, BlobStore, remember_so
 FILE_BYTES_MAX = 1 << 30
 TOO_LARGE = f"A file can have at most {FILE_BYTES_MAX >> 30} GiB"
 
+upload_checks: list[Callable[[], None]] = []
+"""Functions of higher layers that raise where the current thread must not upload."""
+
 
 class Readable(Protocol):
     """A stream, such as an open file or the body of a response."""
@@ -44,6 +47,8 @@ def upload(source: Source, store: BlobStore | None, on_progress: Callable[[int],
     `on_progress` gets the number of bytes that have been read. Raises OSError, TypeError for a text stream, and
     ValueError for a file that is too large.
     """
+    for check in upload_checks:
+        check()
     with _opened(source) as stream:
         chunks = _chunks(stream, on_progress)
         first = next(chunks, b"")

@@ -16,6 +16,8 @@ from collections import deque
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Protocol
 
+from littlehorse._values.files.upload import upload_checks
+
 if TYPE_CHECKING:
     from types import CellType, CodeType, TracebackType
 
@@ -340,6 +342,15 @@ for _name in ScopeState.__slots__:
     setattr(Scope, _name, _forwarded(_name))
 
 scope = Scope()
+
+
+def _refuse_upload() -> None:
+    """The state of a run is compressed, so the run would not hold a blob that only its state names."""
+    if hasattr(scope, "loop"):
+        raise RuntimeError("A workflow cannot upload a file: call File.upload in a task, and return the file")
+
+
+upload_checks.append(_refuse_upload)
 
 
 def returning() -> str:

@@ -5,14 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Self, cast
 
-from littlehorse._values.files.content import CONTENT, FileContent, LoadedContent
+from littlehorse._values.files.content import CONTENT, LoadedContent
+from littlehorse._values.files.content import FileContent as _FileContent
 from littlehorse._values.files.stores import current_store
 from littlehorse._values.files.upload import Source, name_for, upload
-from littlehorse.durable.machine.scope import scope
 
 
 @dataclass(frozen=True, eq=False)
-class File(FileContent):
+class File(_FileContent):
     """A file of up to 1 GiB, as an input, an event, a result or the field of a form.
 
     An uploaded file stays on the server, so a workflow passes it on without loading it. `open` and `save` stream it,
@@ -37,8 +37,6 @@ class File(FileContent):
             source: A path, bytes, or a binary stream, which is read from its position to its end.
             name: By default, the last part of the path.
         """
-        if hasattr(scope, "loop"):  # the state of a run is compressed, so the run would not hold the new blob
-            raise RuntimeError("A workflow cannot upload a file: call File.upload in a task, and return the file")
         return cls(name_for(source, name), cast("bytes", upload(source, current_store.get())))
 
 

@@ -162,9 +162,9 @@ def read_links(
             add(links.waits, tenant, f"{wait.id.external_event_def_id.name}/{wait.id.key}", hex_of(wait.id), node)
         for node in record.correlation.waiting:
             add(links.waiters, tenant, _root_of(node.wf_run_id), _event_id(root), node)
-        for ends, end in _blob_ends(links, key, record, owners):
-            if end.other != shard and (shard in lost or end.other in lost):
-                ends.append(end)
+        for ends, blob_end in _blob_ends(links, key, record, owners):
+            if blob_end.other != shard and (shard in lost or blob_end.other in lost):
+                ends.append(blob_end)
         if shard in lost and record.HasField("blob"):
             links.blobs.append((key.hex(), value.hex()))
         if shard in lost and record.HasField("schedule") and record.armed_ms:

@@ -150,7 +150,7 @@ class _Reader:
         return {"size": len(content), "sha256": digest}
 
 
-def _with_blobs(dumped: object) -> object:
+def _with_blobs(dumped: Any) -> object:
     """Returns the data of a model with a `BlobName` as the content of each uploaded file."""
     if isinstance(dumped, dict):
         blob = blob_named(dumped.get(CONTENT))

@@ -6,9 +6,10 @@ from collections import defaultdict
 from collections.abc import Iterable
 
 from littlehorse._server.internal.command_pb2 import Command, EraseBlob
-from littlehorse._server.search.run_index import Index, TimeRange, open_index, read
+from littlehorse._server.search.run_index import Index, open_index, read
 from littlehorse._server.services import Services
 from littlehorse.model import WfRunId
+from littlehorse.shard.scan import TimeRange
 
 DELIVERY_TIMEOUT_MS = 30_000
 
