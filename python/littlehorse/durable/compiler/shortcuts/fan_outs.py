@@ -87,6 +87,7 @@ class FanOut:
         self._is_read = is_read
         self._generators = generators
         self._at_once: ast.expr = ast.Constant(_AT_ONCE_MAX)
+        self._has_own_limit = False
         self._source: ast.expr | None = None
         """The iterable of the comprehension, or None if the calls are listed, as in `gather(a(), b())`."""
         self._item = ""
@@ -96,6 +97,11 @@ class FanOut:
             if call not in steps or steps[call].kind not in (TASK, CHILD):
                 raise Unsupported
             self._steps.append(steps[call])
+        # Children may wait for each other, so those of a `gather` must all be open. A worker opens more than threads do.
+        opens_all = not self._has_own_limit and any(step.kind == CHILD for step in self._steps)
+        self._calls_max = _AT_ONCE_MAX if opens_all else _THREADS_MAX
+        if len(self._steps) > self._calls_max:
+            raise Unsupported
         results = map(calls.result_annotation, self._steps)
         self._results = tuple(UNKNOWN_TYPE if result is NoneType else plain(result) for result in results)
         is_uniform = len(set(self._results)) == 1
@@ -109,7 +115,7 @@ class FanOut:
             case ast.Call(_, [_, *_] as listed, []) if callee is asyncio.gather:
                 return list(listed)
             case ast.Call(_, [comprehension], [ast.keyword("at_once", limit)]) if callee is primitives.each:
-                self._at_once = limit
+                self._at_once, self._has_own_limit = limit, True
                 return [self._element(comprehension)]
         raise Unsupported
 
@@ -163,7 +169,7 @@ class FanOut:
     def _store_items(self, source: ast.expr, arrival: Arrival) -> tuple[Term, object]:
         """Has the edge write the items to a hidden variable. Returns that variable and the annotation of an item."""
         items = arrival.path.items(source)
-        arrival.path.require(term("le", term("len", items.term), _THREADS_MAX))
+        arrival.path.require(term("le", term("len", items.term), self._calls_max))
         annotation = item_of(items.annotation)
         if annotation is float and not isinstance(source, ast.Name):  # a model would convert its ints
             raise Unsupported
