@@ -19,6 +19,7 @@ from littlehorse._server.search.child_workflows import ChildWorkflows
 from littlehorse._server.search.failing_tasks import FailingTasks
 from littlehorse._server.search.failure_counts import FailureCounts
 from littlehorse._server.search.inbox.listing import SummaryCache
+from littlehorse._server.search.inbox.orders import OrderCache
 from littlehorse._server.search.people.survey import Surveys
 from littlehorse.model import UserTaskRunId
 
@@ -48,6 +49,7 @@ class Services(DataServices):
     failure_counts: FailureCounts = field(default_factory=FailureCounts)
     failing_tasks: FailingTasks = field(default_factory=FailingTasks)
     inbox_summaries: SummaryCache = field(default_factory=SummaryCache)
+    inbox_orders: OrderCache = field(default_factory=OrderCache)
     surveys: Surveys = field(default_factory=Surveys)
     child_workflows: ChildWorkflows = field(default_factory=ChildWorkflows)
 

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
-import heapq
 import struct
+from bisect import bisect_left
 from collections import Counter
+from collections.abc import Iterable, Sequence
+from functools import partial
+from typing import NamedTuple
 
 from littlehorse._connection.admin.admin_pb2 import (
     CallerProfile,
@@ -21,6 +24,7 @@ from littlehorse._server.search.inbox import listing
 from littlehorse._server.search.inbox.colleagues import known_colleague
 from littlehorse._server.search.inbox.drafts import hide_foreign_draft
 from littlehorse._server.search.inbox.listing import TEXT_CHARS_MAX, Summary, TextFilter
+from littlehorse._server.search.inbox.orders import Order
 from littlehorse._server.search.inbox.rows import TaskReader
 from littlehorse._server.search.inbox.title_values import hide_other_values
 from littlehorse._server.search.people.directory import Directory
@@ -28,11 +32,13 @@ from littlehorse._server.search.store_views import open_stores
 from littlehorse._server.search.tree_lookup import shards_of_tree
 from littlehorse._server.services import Services
 from littlehorse.model import ASSIGNED, DONE, UNASSIGNED, UserTaskRunId
-from littlehorse.shard.scan import PAGE_BYTES_MAX, TIME_MS_MAX, FoundEntry, result_bytes
+from littlehorse.shard.scan import PAGE_BYTES_MAX, TIME_MS_MAX, FoundEntry, Position, result_bytes
 
 LIMIT_DEFAULT = 50
 LIMIT_MAX = 200
 """Maximum number of tasks in a page. It is low because each task is decoded from the record of its run."""
+EXACT_TASKS_MAX = 200
+"""Length up to which every page of a list reads all its tasks, which then costs less than the rows of one page."""
 SEARCH_CHARS_MAX = 500
 """Maximum length of a search text. It is low because each word is compared with each task."""
 GROUPS_MAX = 1000
@@ -44,7 +50,12 @@ _LISTS_OF_FREE_TASKS = (SearchInboxRequest.OPEN, SearchInboxRequest.AVAILABLE)
 _TASK_BYTES_MAX = (4 << 20) - (64 << 10)
 """Maximum size of a task in a response, which must fit into one gRPC message."""
 
-InboxPosition = tuple[bytes, FoundEntry]
+
+class _TaskList(NamedTuple):
+    """The index entries of the tasks of a list by their places, and a response with only its counts."""
+
+    entries: dict[bytes, FoundEntry]
+    counts: SearchInboxResponse
 
 
 def search(services: Services, call: Call, request: SearchInboxRequest) -> SearchInboxResponse:
@@ -52,64 +63,95 @@ def search(services: Services, call: Call, request: SearchInboxRequest) -> Searc
     profile = call.profile
     _check_request(request)
     _check_scope(profile, request)
-    user = request.user_id or profile.user_id
-    users, missing = [user] if user else [], services.stopped_shards()
-    directory = Directory(services, call.tenant)
+    missing, directory = services.stopped_shards(), Directory(services, call.tenant)
+    limit, start = request.limit or LIMIT_DEFAULT, request.bookmark
+    subject = call.tenant, profile.SerializeToString(), request.list, request.user_id, request.text, *request.groups
+    order, response = services.inbox_orders.take((subject, start)), SearchInboxResponse(missing_shards=missing)
     with open_stores(services, is_exact=True, without=missing) as views:
         reader = TaskReader(services, call.tenant, views)
-        text = TextFilter(reader, request.text)
-
-        def summarize(found: list[FoundEntry]) -> list[tuple[FoundEntry, Summary]]:
-            summaries = listing.summaries(reader, services.inbox_summaries, found)
-            return [
-                (entry, summary)
-                for entry, summary in summaries
-                if summary.is_offered_to(user, profile.account, directory.deputy_of)
-            ]
-
-        def matching(tasks: list[tuple[FoundEntry, Summary]], owner: str) -> list[tuple[FoundEntry, Summary]]:
-            return [
-                (entry, summary)
-                for entry, summary in tasks
-                if text.matches(summary, with_title=_may_see_title(profile, owner, summary.group, summary.is_signed))
-            ]
-
-        absent = [name for name in directory.absences if user and directory.deputy_of(name) == user]
-        mine = summarize(listing.entries(reader, ASSIGNED, "user", [*users, *absent]))
-        mine = [
-            (entry, summary)
-            for entry, summary in mine
-            if summary.assignment.user == user
-            or not _refusal_of_absent(summary.restriction, summary.assignment.user, directory)
-        ]
-        mine = [it for it in mine if profile.may_read_all_tasks or _has_needed_group(profile, it[1])]
-        scope = ("all", [""]) if profile.may_read_all_tasks else ("group", list(profile.groups))
-        offered = summarize(listing.entries(reader, UNASSIGNED, *scope))
-        groups = set(request.groups)
-        available = [it for it in offered if not groups or it[1].group in groups]
-        if request.list == SearchInboxRequest.DONE:
-            done = listing.entries(reader, DONE, "user", users) + _signed_as_deputy(reader, services, profile, users)
-            done = [entry for entry, _ in matching(summarize(done), user)] if text.words else done
-            positions = [(TIMES.pack(0, TIME_MS_MAX - it.position.time_ms) + it.position.id, it) for it in done]
-        else:
-            tasks = matching(mine, user) if request.list in _LISTS_OF_OWN_TASKS else []
-            tasks += matching(available, "") if request.list in _LISTS_OF_FREE_TASKS else []
-            if request.list == SearchInboxRequest.HANDED_OVER and user:
-                held = listing.summaries(reader, services.inbox_summaries, listing.entries(reader, ASSIGNED, *scope))
-                tasks = matching([it for it in held if it[1].sender == user], user)
-            positions = [
-                (TIMES.pack(summary.due_ms, it.position.time_ms) + it.position.id, it) for it, summary in tasks
-            ]
-        sizes = Counter(summary.group for _, summary in offered).most_common(GROUPS_MAX)
-        response = SearchInboxResponse(
-            matches=len(positions),
-            mine=len(mine),
-            available=len(available),
-            groups=[InboxGroup(name=name, available=size) for name, size in sorted(sizes)],
-            missing_shards=missing,
-        )
-        _add_page(response, reader, profile, request, positions, directory)
+        read_list = partial(_read_list, services, reader, profile, request, directory)
+        # The tasks of a kept order pass all checks again. If one has changed, or at the last page, all are read.
+        places = _places_from(order, start, limit + 1) if order else []
+        found = read_list([_position_at(it, request) for it in places]) if len(places) > limit else None
+        if order is None or found is None or sorted(found.entries) != places:
+            found = read_list(None)
+            order = Order(sorted(found.entries), found.counts)
+            places = _places_from(order, start, limit + 1)
+        response.MergeFrom(order.counts)
+        _add_page(response, reader, profile, {it: found.entries[it] for it in places}, limit, directory)
+    if start and response.bookmark and not missing and len(order.places) > EXACT_TASKS_MAX:
+        services.inbox_orders.put((subject, response.bookmark), order)
     return response
+
+
+def _places_from(order: Order, start: bytes, count: int) -> list[bytes]:
+    first = bisect_left(order.places, start)
+    return order.places[first : first + count]
+
+
+def _position_at(place: bytes, request: SearchInboxRequest) -> Position:
+    """Returns the position in the index of the task at a place in a list."""
+    _, time_ms = TIMES.unpack_from(place)
+    return Position(TIME_MS_MAX - time_ms if request.list == SearchInboxRequest.DONE else time_ms, place[TIMES.size :])
+
+
+def _read_list(
+    services: Services,
+    reader: TaskReader,
+    profile: CallerProfile,
+    request: SearchInboxRequest,
+    directory: Directory,
+    among: Sequence[Position] | None,
+) -> _TaskList:
+    """Finds the tasks of the requested list. With `among`, it examines and counts only those at these positions."""
+    user = request.user_id or profile.user_id
+    users, text = [user] if user else [], TextFilter(reader, request.text)
+    entries = partial(listing.entries, reader, among=among)
+    summaries = partial(listing.summaries, reader, services.inbox_summaries)
+
+    def summarize(found: list[FoundEntry]) -> list[tuple[FoundEntry, Summary]]:
+        return [it for it in summaries(found) if it[1].is_offered_to(user, profile.account, directory.deputy_of)]
+
+    def matching(tasks: list[tuple[FoundEntry, Summary]], owner: str) -> list[tuple[FoundEntry, Summary]]:
+        return [
+            (entry, summary)
+            for entry, summary in tasks
+            if text.matches(summary, with_title=_may_see_title(profile, owner, summary.group, summary.is_signed))
+        ]
+
+    def permitted(tasks: Iterable[tuple[FoundEntry, Summary]]) -> list[tuple[FoundEntry, Summary]]:
+        return [it for it in tasks if profile.may_read_all_tasks or _has_needed_group(profile, it[1])]
+
+    absent = [name for name in directory.absences if user and directory.deputy_of(name) == user]
+    mine = permitted(
+        (entry, summary)
+        for entry, summary in summarize(entries(ASSIGNED, "user", [*users, *absent]))
+        if summary.assignment.user == user
+        or not _refusal_of_absent(summary.restriction, summary.assignment.user, directory)
+    )
+    scope = ("all", [""]) if profile.may_read_all_tasks else ("group", list(profile.groups))
+    offered = summarize(entries(UNASSIGNED, *scope))
+    groups = set(request.groups)
+    available = [it for it in offered if not groups or it[1].group in groups]
+    if request.list == SearchInboxRequest.DONE:
+        signed_as_deputy = permitted(summaries(entries(DONE, "deputy", users)))
+        done = entries(DONE, "user", users) + [entry for entry, _ in signed_as_deputy]
+        done = [entry for entry, _ in matching(summarize(done), user)] if text.words else done
+        found = {TIMES.pack(0, TIME_MS_MAX - it.position.time_ms) + it.position.id: it for it in done}
+    else:
+        tasks = matching(mine, user) if request.list in _LISTS_OF_OWN_TASKS else []
+        tasks += matching(available, "") if request.list in _LISTS_OF_FREE_TASKS else []
+        if request.list == SearchInboxRequest.HANDED_OVER and user:
+            tasks = matching([it for it in summaries(entries(ASSIGNED, *scope)) if it[1].sender == user], user)
+        found = {TIMES.pack(summary.due_ms, it.position.time_ms) + it.position.id: it for it, summary in tasks}
+    sizes = Counter(summary.group for _, summary in offered).most_common(GROUPS_MAX)
+    counts = SearchInboxResponse(
+        matches=len(found),
+        mine=len(mine),
+        available=len(available),
+        groups=[InboxGroup(name=name, available=size) for name, size in sorted(sizes)],
+    )
+    return _TaskList(found, counts)
 
 
 def get(services: Services, call: Call, id: UserTaskRunId) -> InboxTask:
@@ -156,14 +198,6 @@ def _find_colleague(services: Services, tenant: str, group: str, name: str) -> I
     with open_stores(services, is_exact=True, without=services.stopped_shards()) as views:
         reader = TaskReader(services, tenant, views)
         return InboxTask(known_colleague=known_colleague(reader, services.inbox_summaries, group, name))
-
-
-def _signed_as_deputy(
-    reader: TaskReader, services: Services, profile: CallerProfile, users: list[str]
-) -> list[FoundEntry]:
-    """Returns the forms that these users have signed for others, as far as the caller may still open them."""
-    found = listing.summaries(reader, services.inbox_summaries, listing.entries(reader, DONE, "deputy", users))
-    return [entry for entry, summary in found if profile.may_read_all_tasks or _has_needed_group(profile, summary)]
 
 
 def _has_needed_group(profile: CallerProfile, summary: Summary) -> bool:
@@ -218,23 +252,24 @@ def _add_page(
     response: SearchInboxResponse,
     reader: TaskReader,
     profile: CallerProfile,
-    request: SearchInboxRequest,
-    positions: list[InboxPosition],
+    entries: dict[bytes, FoundEntry],
+    limit: int,
     directory: Directory,
 ) -> None:
-    limit, start, page_bytes = request.limit or LIMIT_DEFAULT, request.bookmark, response.ByteSize()
-    first = heapq.nsmallest(limit + 1, (it for it in positions if it[0] >= start), key=lambda it: it[0])
-    for number, (position, entry) in enumerate(first):
-        row = listing.task_at(reader, entry) if number < limit else None
-        if row is not None:
-            _add_deputy(row, directory)
-            _shorten(_for_caller(row, reader, profile))
-            page_bytes += result_bytes(row.ByteSize())
+    """Adds the first tasks of some entries, which are in the order of their places, and the place of the next one."""
+    rows, page_bytes = {}, response.ByteSize()
+    for entry, task in listing.tasks_at(reader, list(entries.values())[:limit]):
+        _add_deputy(task, directory)
+        _shorten(_for_caller(task, reader, profile))
+        rows[entry.position] = task.SerializeToString()  # a message keeps the memory of its cleared fields
+    for number, (place, entry) in enumerate(entries.items()):
+        row = rows.get(entry.position)
+        page_bytes += 0 if row is None else result_bytes(len(row))
         if number == limit or (response.tasks and page_bytes > PAGE_BYTES_MAX):
-            response.bookmark = position
+            response.bookmark = place
             return
         if row is not None:
-            response.tasks.append(row)
+            response.tasks.add().MergeFromString(row)
 
 
 def _for_caller(row: InboxTask, reader: TaskReader, profile: CallerProfile) -> InboxTask:

@@ -10,9 +10,10 @@ from littlehorse._definitions.capacities import GivenSignatures
 from littlehorse._definitions.signers import Restriction, SignedForm
 from littlehorse._server.engine_port import KeyLayout
 from littlehorse._server.internal.record_pb2 import Deadline, NodeRecord, RunRecord
+from littlehorse._server.search.inbox import related_forms
 from littlehorse._server.search.inbox.title_values import MASK
 from littlehorse._values.notes.secrets import has_secret_notes
-from littlehorse.model import ASSIGNED, UNASSIGNED, UserTaskRunId, Variable, VariableValue
+from littlehorse.model import ASSIGNED, DONE, UNASSIGNED, UserTaskRunId, Variable, VariableValue
 
 # Largest value that is taken directly from a record. It is well below the size from which rows shorten a value.
 _SIMPLE_BYTES_MAX = 16 << 10
@@ -59,6 +60,14 @@ class IndexedRun:
         related = self._related_forms.get(node.signing.rules.distinct, ())
         others = (_signed_form(it) for it in related if it.user_task_run.id != node.user_task_run.id)
         return _signed_form(node).restriction(others).after([self._given_signatures])
+
+    def repeated_as(self, node: NodeRecord) -> str:
+        """Returns the guid of the task that has opened because the answer at `node` was refused; otherwise empty."""
+        return related_forms.repeated_as(self._repetitions, node) if node.user_task_run.status == DONE else ""
+
+    @cached_property
+    def _repetitions(self) -> list[NodeRecord]:
+        return [it for it in self._forms.values() if related_forms.refused_answer(it) is not None]
 
     @cached_property
     def _forms(self) -> dict[str, NodeRecord]:

@@ -23,7 +23,7 @@ from littlehorse._server.search.inbox.rows import TaskReader, TaskRow
 from littlehorse._server.search.run_index import Index, read
 from littlehorse._text.folding import folded
 from littlehorse.model import UserTaskDefId, UserTaskRunId, VariableValue
-from littlehorse.shard.scan import TIME_MS_MAX, FoundEntry, TimeRange
+from littlehorse.shard.scan import TIME_MS_MAX, FoundEntry, Position, TimeRange
 
 TEXT_CHARS_MAX = 1000
 """How much of the notes and of each title value is listed and searched: they can have megabytes."""
@@ -93,43 +93,61 @@ class SummaryCache:
             self._new[key] = record_hash, summary
 
 
-def entries(reader: TaskReader, status: int, word: str, names: Iterable[str]) -> list[FoundEntry]:
-    """Returns the index entries of the tasks with this status and any of these users or groups, the oldest first."""
+def entries(
+    reader: TaskReader, status: int, word: str, names: Iterable[str], among: Sequence[Position] | None = None
+) -> list[FoundEntry]:
+    """Returns the index entries of the tasks with this status and any of these users or groups, the oldest first.
+
+    With `among`, it only looks up these positions.
+    """
     prefixes = [reader.index.prefix(Index.USER_TASK_RUN, word, name, str(status)) for name in names]
-    return list(reader.index.entries(prefixes, TimeRange()))
+    if among is None:
+        return list(reader.index.entries(prefixes, TimeRange()))
+    found = {
+        position: FoundEntry(shard, position, value)
+        for shard, view in reader.views.items()
+        for prefix in prefixes
+        for position, value in zip(among, get_many(view, [prefix + it.suffix for it in among]), strict=True)
+        if value is not None
+    }
+    return [found[position] for position in sorted(found)]
+
+
+def _with_records(reader: TaskReader, found: Sequence[FoundEntry]) -> Iterator[tuple[FoundEntry, UserTaskRunId, bytes]]:
+    """Yields entries run by run, with the record of the run, which is read once. Omits runs that are being deleted."""
+    for shard, view in reader.views.items():
+        by_run: defaultdict[bytes, list[tuple[FoundEntry, UserTaskRunId]]] = defaultdict(list)
+        for entry in (entry for entry in found if entry.shard == shard):
+            id = UserTaskRunId.FromString(read(entry).id)
+            by_run[reader.run_key(id)].append((entry, id))
+        for tasks, stored in zip(by_run.values(), get_many(view, list(by_run)), strict=True):
+            if stored is not None:
+                yield from ((entry, id, stored) for entry, id in tasks)
 
 
 def summaries(
     reader: TaskReader, cache: SummaryCache, found: Sequence[FoundEntry]
 ) -> Iterator[tuple[FoundEntry, Summary]]:
     """Yields entries with the summaries of their tasks, in no order."""
-    for shard, view in reader.views.items():
-        by_run: defaultdict[bytes, list[tuple[FoundEntry, UserTaskRunId]]] = defaultdict(list)
-        for entry in (entry for entry in found if entry.shard == shard):
-            id = UserTaskRunId.FromString(read(entry).id)
-            by_run[reader.run_key(id)].append((entry, id))
-        for (key, tasks), stored in zip(by_run.items(), get_many(view, list(by_run)), strict=True):
-            if stored is None:  # the run is being deleted
+    tenant = reader.index.tenant.encode() + b"\0"
+    for entry, id, stored in _with_records(reader, found):
+        task_key = tenant + entry.position.id
+        summary = cache.get(task_key, hash(stored))
+        if summary is None:
+            if (row := reader.read(entry.shard, id, stored)) is None:
                 continue
-            for entry, id in tasks:
-                task_key = key + id.user_task_guid.encode()
-                summary = cache.get(task_key, hash(stored))
-                if summary is None:
-                    if (row := reader.read(shard, id, stored)) is None:
-                        continue
-                    summary = _summarize(row, entry.position.id.decode())
-                    cache.put(task_key, hash(stored), summary)
-                if summary.restriction is not None:  # the cache cannot see the changes of other runs
-                    summary = summary._replace(restriction=reader.in_tree(shard, id.wf_run_id, summary.restriction))
-                yield entry, summary
+            summary = _summarize(row, entry.position.id.decode())
+            cache.put(task_key, hash(stored), summary)
+        if summary.restriction is not None:  # the cache cannot see the changes of other runs
+            summary = summary._replace(restriction=reader.in_tree(entry.shard, id.wf_run_id, summary.restriction))
+        yield entry, summary
 
 
-def task_at(reader: TaskReader, entry: FoundEntry) -> InboxTask | None:
-    """Returns the task of an index entry; None if its run is being deleted."""
-    id = UserTaskRunId.FromString(read(entry).id)
-    stored = reader.views[entry.shard].get(reader.run_key(id))
-    row = None if stored is None else reader.read(entry.shard, id, stored)
-    return None if row is None else row.task
+def tasks_at(reader: TaskReader, found: Sequence[FoundEntry]) -> Iterator[tuple[FoundEntry, InboxTask]]:
+    """Yields entries with their tasks, in no order."""
+    for entry, id, stored in _with_records(reader, found):
+        if (row := reader.read(entry.shard, id, stored)) is not None:
+            yield entry, row.task
 
 
 class TextFilter:

@@ -6,7 +6,7 @@ whose arguments name the refused answer. A *hand-over* is the assignment of a ta
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from littlehorse._connection.admin.inbox_pb2 import AnswerAuthor, HandOver
 from littlehorse._connection.admin.workflow_activation_pb2 import UserTaskPrefill
@@ -35,10 +35,10 @@ def refused_answer(node: NodeRecord) -> AnswerAuthor | None:
     return prefill.refused if prefill.HasField("refused") else None
 
 
-def repeated_as(run: RunRecord, node: NodeRecord) -> str:
-    """Returns the guid of the task that has opened because the answer at `node` was refused; otherwise empty."""
+def repeated_as(nodes: Iterable[NodeRecord], node: NodeRecord) -> str:
+    """Returns the guid of the task in `nodes` that has opened because the answer at `node` was refused, if any."""
     task = node.user_task_run
-    for other in run.nodes if task.status == DONE and node.HasField("step") else ():
+    for other in nodes if task.status == DONE and node.HasField("step") else ():
         if other.user_task_run.user_task_def_id.name != task.user_task_def_id.name:
             continue
         refused = refused_answer(other)
@@ -51,7 +51,7 @@ def repeated_as(run: RunRecord, node: NodeRecord) -> str:
 def is_refused(run: RunRecord, node: NodeRecord) -> bool:
     """Returns whether a validator has refused the answer to a signed form, also if the run is too long to show how."""
     listed = (guid.partition("g")[0] for guid in run.history.signed_values.refused_forms)
-    return node.user_task_run.id.user_task_guid.partition("g")[0] in listed or bool(repeated_as(run, node))
+    return node.user_task_run.id.user_task_guid.partition("g")[0] in listed or bool(repeated_as(run.nodes, node))
 
 
 def is_returned(node: NodeRecord) -> bool:
@@ -79,7 +79,7 @@ def preceding_forms(run: RunRecord, node: NodeRecord) -> list[NodeRecord]:
     signed = sorted(_related_signed_forms(run, node), key=lambda other: other.signing.signature.time_ms)
     if node.signing.HasField("signature"):
         signed = [other for other in signed if other.signing.signature.time_ms <= node.signing.signature.time_ms]
-    return [other for other in signed[-PRECEDING_FORMS_MAX:] if not repeated_as(run, other)]
+    return [other for other in signed[-PRECEDING_FORMS_MAX:] if not repeated_as(run.nodes, other)]
 
 
 def _related_signed_forms(run: RunRecord, node: NodeRecord) -> Iterator[NodeRecord]:

@@ -139,7 +139,7 @@ class TaskReader:
             signature=node.signing.signature if node.signing.HasField("signature") else None,
             hand_over=related_forms.hand_over_of(node),
             refused_answer=related_forms.refused_answer(node),
-            repeated_as=related_forms.repeated_as(run, node),
+            repeated_as=indexed.repeated_as(node),
             is_returned=related_forms.is_returned(node),
             is_signed_form=node.HasField("signing"),
             started_by=run.history.starter.name if node.HasField("signing") else "",
