@@ -34,7 +34,8 @@ _DEFINITIONS = ("WfSpec", "TaskDef", "UserTaskDef", "ExternalEventDef", "Workflo
 
 def forget_everything(address: str) -> None:
     """Deletes all holds, runs, signatures, events, schedules, definitions and limits. Raises grpc.RpcError."""
-    with grpc.insecure_channel(address, channel_options(address)) as channel:
+    options = [*channel_options(address), ("grpc.max_receive_message_length", -1)]  # the schedules have no pages
+    with grpc.insecure_channel(address, options) as channel:
         protect_deadlines()
         admin = AdminClient(channel)
         for limit in admin.call(RPC.ListLimits, ListLimitsRequest(), _CALL_SECONDS).limits:

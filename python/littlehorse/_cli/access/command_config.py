@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from littlehorse._cli.access.connection import ConnectionSettings, credentials
+from littlehorse._cli.access.connection import REPLY_BYTES_MAX, ConnectionSettings, credentials
 from littlehorse._cli.access.stored_login import LoginCredentials
 from littlehorse.client_interceptors import OAuthCredentialsProvider
 from littlehorse.config import LHConfig
@@ -18,6 +18,10 @@ class CommandConfig(LHConfig):
         self._settings = settings.sources.load()
         self._has_token = settings.has_token
         self._login = settings.login
+
+    def _channel_options(self, target: str) -> list[tuple[str, int]]:
+        # A deployment reads all schedules of the tenant in one response.
+        return [*super()._channel_options(target), ("grpc.max_receive_message_length", REPLY_BYTES_MAX)]
 
     def _shared_tokens(self) -> OAuthCredentialsProvider | None:
         if not self._has_token:

@@ -23,7 +23,7 @@ from littlehorse.client.asynchronous.prepared import AsyncJobStart, AsyncNamedSt
 from littlehorse.client.asynchronous.run import AsyncRun
 from littlehorse.client.asynchronous.run_of_key import AsyncRunOfKey
 from littlehorse.client.asynchronous.run_search import AsyncRunSearch
-from littlehorse.client.asynchronous.schedule import AsyncSchedule, schedule_id, store_schedule
+from littlehorse.client.asynchronous.schedule import AsyncSchedule, schedule_id, schedules_of, store_schedule
 from littlehorse.client.asynchronous.sending import send_to_key
 from littlehorse.client.asynchronous.starts import AsyncJobStarter, AsyncWorkflowStarter
 from littlehorse.client.asynchronous.task_queue import AsyncTaskQueue
@@ -59,7 +59,6 @@ from littlehorse.durable.limit import Limit
 from littlehorse.model import (
     ScheduledWfRunId,
     ScheduleWfRequest,
-    SearchScheduledWfRunRequest,
     SearchUserTaskRunRequest,
     WfRunId,
 )
@@ -431,11 +430,8 @@ class AsyncClient:
 
     async def schedules(self, workflow: AnyWorkflow | TaskDefinition[..., Any]) -> AsyncIterator[AsyncSchedule]:
         """Finds the schedules of a workflow."""
-        request = SearchScheduledWfRunRequest(wf_spec_name=workflow_name(scheduled_workflow(workflow)))
-        for id in (await self._connection.call(self._connection.rpcs.SearchScheduledWfRun, request)).results:
-            scheduled = await self._connection.read(self._connection.rpcs.GetScheduledWfRun, id)
-            if scheduled is not None:  # it may have been deleted meanwhile
-                yield AsyncSchedule(self._connection, scheduled)
+        async for scheduled in schedules_of(self._connection, workflow_name(scheduled_workflow(workflow))):
+            yield AsyncSchedule(self._connection, scheduled)
 
     @overload
     def run(self, key: Key) -> AsyncRun: ...

@@ -3,27 +3,30 @@
 from __future__ import annotations
 
 import copy
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
 from datetime import date, timedelta
 from typing import Any
 from zoneinfo import ZoneInfo
 
-from littlehorse._connection.admin.admin_pb2 import ChangeScheduleRequest
+import grpc
+
+from littlehorse._connection.admin.admin_pb2 import ChangeScheduleRequest, ListSchedulesRequest
 from littlehorse._connection.admin.admin_pb2 import Schedule as StoredSchedule
 from littlehorse._connection.admin.schedules import CatchUp, Overlap, find_schedule_id, set_dates, start_now
+from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.calls import BINDING_INPUT
 from littlehorse._operations import schedules
 from littlehorse._values.notes.senders import without_sender
 from littlehorse.client.asynchronous.named_inputs import scheduled_inputs
 from littlehorse.client.connection import AsyncConnection
-from littlehorse.client.errors import Conflict, InvalidRequest
+from littlehorse.client.errors import Conflict, InvalidRequest, ignoring_status
 from littlehorse.client.keys import Key, key_text, new_id, new_run_id
 from littlehorse.client.schedule_status import ScheduleStart, ScheduleStatus, change_request
 from littlehorse.client.starts.job_call import NOT_GIVEN
 from littlehorse.client.values import inputs_as_declared, moment, to_scheduled_values
 from littlehorse.durable.deploying.job_workflow import register_if_missing
-from littlehorse.model import GetLatestWfSpecRequest, ScheduledWfRun, ScheduleWfRequest
+from littlehorse.model import GetLatestWfSpecRequest, ScheduledWfRun, ScheduleWfRequest, SearchScheduledWfRunRequest
 
 
 class AsyncSchedule:
@@ -109,6 +112,21 @@ class AsyncSchedule:
     def _status(self, found: StoredSchedule) -> ScheduleStatus:
         self.workflow, self.cron = found.schedule.wf_spec_id.name, found.schedule.cron_expression
         return ScheduleStatus.from_message(found)
+
+
+async def schedules_of(connection: AsyncConnection, workflow: str) -> AsyncIterator[ScheduledWfRun]:
+    """Yields the schedules of a workflow, the oldest first."""
+    rpcs, listed = connection.rpcs, {}
+    ids = (await connection.call(rpcs.SearchScheduledWfRun, SearchScheduledWfRunRequest(wf_spec_name=workflow))).results
+    if len(ids) > 1:
+        # The list is no part of the contract, needs wider rights than a single schedule, and may exceed a message.
+        with ignoring_status(UNIMPLEMENTED, PERMISSION_DENIED, grpc.StatusCode.RESOURCE_EXHAUSTED):
+            found = await connection.call_admin(RPC.ListSchedules, ListSchedulesRequest(wf_spec=workflow, exact=True))
+            listed = {row.schedule.id.id: row.schedule for row in found.schedules}
+    for id in ids:
+        scheduled = listed.get(id.id) or await connection.read(rpcs.GetScheduledWfRun, id)
+        if scheduled is not None:  # it may have been deleted meanwhile
+            yield scheduled
 
 
 async def schedule_id(connection: AsyncConnection, key: Key | None) -> str:

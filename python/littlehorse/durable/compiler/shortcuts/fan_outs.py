@@ -97,7 +97,7 @@ class FanOut:
             if call not in steps or steps[call].kind not in (TASK, CHILD):
                 raise Unsupported
             self._steps.append(steps[call])
-        # Children may wait for each other, so those of a `gather` must all be open. A worker opens more than threads do.
+        # Children may wait for each other, so those of a `gather` must all be open. A worker can open more.
         opens_all = not self._has_own_limit and any(step.kind == CHILD for step in self._steps)
         self._calls_max = _AT_ONCE_MAX if opens_all else _THREADS_MAX
         if len(self._steps) > self._calls_max:

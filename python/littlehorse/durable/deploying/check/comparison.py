@@ -23,6 +23,7 @@ import grpc
 from littlehorse._connection.admin.client import calls_on
 from littlehorse._connection.reads import find
 from littlehorse._connection.rpc_table import RPC
+from littlehorse._connection.version_key import VersionKey
 from littlehorse._definitions.calls import BINDING_INPUT
 from littlehorse._definitions.compatibility import breaks_callers
 from littlehorse._definitions.spec_extensions import COMPUTING_TASK, PYTHON_RULES, is_resumable, needs_worker
@@ -35,6 +36,7 @@ from littlehorse._definitions.spec_schemas import (
 )
 from littlehorse._runs.fallback.names import is_job_workflow
 from littlehorse._runs.versions import Version, VersionsInUse
+from littlehorse._values.converter.json_schema import Schema
 from littlehorse._values.schemas import function_schemas
 from littlehorse._values.schemas.comparison import Difference, differences
 from littlehorse.config import LHConfig
@@ -147,6 +149,7 @@ class DeploymentCheck:
         self._child_results = ChildResults(self._call, self._workflows)
         self._renewing: list[Version] = []  # the versions in use that may continue as new; `run` sets it
         self._untranslated: set[str] = set()  # the workflows with runs that do not know their parents' schemas
+        self._scheduled_inputs: dict[VersionKey, Schema] = {}  # the cache of `_broken_schedules`
         self._foreign_tasks: dict[str, Schemas] = {}  # the cache of `_tasks_of_other_programs`
         functions = [definition.function for definition in (*deployment.tasks.values(), *deployment.workflows)]
         functions += [callee.function for callee in deployment.callees if not deployment.includes(callee)]
@@ -337,7 +340,10 @@ class DeploymentCheck:
         new = self._workflows.get(id.name)
         if not new:
             return
-        old_inputs = schemas_of(find(self._call, RPC.GetWfSpec, id) or WfSpec()).get("inputs") or {}
+        if (version := VersionKey.from_id(id)) not in self._scheduled_inputs:
+            stored = find(self._call, RPC.GetWfSpec, id) or WfSpec()
+            self._scheduled_inputs[version] = schemas_of(stored).get("inputs") or {}
+        old_inputs = self._scheduled_inputs[version]
         name = schedule.id.id
         given = [input for input in schedule.variables if input != BINDING_INPUT or id.name not in self._with_binding]
         for problem in (
