@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import base64
 import math
 import sys
 from collections.abc import Callable
@@ -28,6 +29,7 @@ from littlehorse.model import SearchWfRunRequest, WfRunIdList
 if TYPE_CHECKING:
     from littlehorse._web.dashboard.run_pages import RunPage
 
+_NO_PLACE = "--before is not a position in this list."
 _APPLICATION_EXCLUDES = "--application excludes a WORKFLOW and --failed-handlers."
 
 
@@ -38,14 +40,14 @@ class _Listing(NamedTuple):
     read: Callable[[RunPage], list[Any]]
 
 
-def _rows_of(page: RunPage) -> list[dict[str, Any]]:
+def _rows_with_values(page: RunPage) -> list[dict[str, Any]]:
     from littlehorse.client.catalog.descriptions import key_and_values  # slow to import
 
     searchable = {run_name(found.wf_run.id): key_and_values(found) for found in page.summaries}
     return [row | {"searchable": searchable.get(row["id"], {})} for row in page.rows]
 
 
-_ROWS = _Listing(100, _rows_of)
+_ROWS = _Listing(100, lambda page: page.rows)
 """Each run comes with its variables and current steps."""
 _IDS = _Listing(1000, lambda page: [run_name(found.wf_run.id) for found in page.summaries])
 
@@ -82,8 +84,13 @@ def newest_runs(connection: Connection, arguments: argparse.Namespace) -> Comman
         return _failed_handlers(connection, search, arguments)
     search = with_title(search, arguments.title) if arguments.title else search
     only_ids = arguments.ids and arguments.output != "json"
-    search = with_query(search, RunQuery(ignores_case=not arguments.exact, with_summaries=True, without_rows=only_ids))
-    rows, place = _fetch(connection, search, arguments, _IDS if only_ids else _ROWS)
+    # SearchWfRun reads only the index. It knows no titles, and has an application's runs only newest first.
+    if only_ids and not arguments.title and not (arguments.application and arguments.oldest_first):
+        rows, place = _search_ids(connection, search, arguments)
+    else:
+        query = RunQuery(ignores_case=not arguments.exact, with_summaries=True, without_rows=only_ids)
+        listing = _ROWS._replace(read=_rows_with_values) if arguments.output == "json" else _IDS if only_ids else _ROWS
+        rows, place = _fetch(connection, with_query(search, query), arguments, listing)
     if only_ids:
         return CommandResult(struct_of({}), [Sentences(rows)], next_page=_next_page(place, arguments))
     table = Table(["RUN", "STATUS", "STARTED", "WORKFLOW", "TITLE", "ERROR OR WAIT"], complete=["RUN"])
@@ -97,7 +104,7 @@ def newest_runs(connection: Connection, arguments: argparse.Namespace) -> Comman
         content.append(
             {name: row[name] for name in ("id", "status", "workflow", "version")}
             | {"started": started.ToJsonString(), "ended": ended, "title": title, "error": error, "wait": wait}
-            | {name: _without_loss(part) for name, part in row["searchable"].items()}
+            | {name: _without_loss(part) for name, part in row.get("searchable", {}).items()}
         )
     message = struct_of({"runs": content, "before": place or None})
     return CommandResult(message, [table], next_page=_next_page(place, arguments))
@@ -133,6 +140,28 @@ def _search_page(connection: Connection, search: SearchWfRunRequest) -> WfRunIdL
     if is_misunderstood(search, page):
         raise CliError(UNSUPPORTED_SEARCH)
     return page
+
+
+def _search_ids(
+    connection: Connection, search: SearchWfRunRequest, arguments: argparse.Namespace
+) -> tuple[list[Any], str]:
+    """Returns the ids of the runs, and the place after them."""
+    search = with_query(search, RunQuery(ignores_case=not arguments.exact, newest_first=not arguments.oldest_first))
+    try:
+        search.bookmark = base64.b64decode(arguments.before, altchars=b"-_", validate=True)
+    except ValueError as error:
+        raise CliError(_NO_PLACE) from error
+    ids: list[str] = []
+    lenient: set[str] = set()
+    while True:
+        search.limit = min(arguments.limit - len(ids), _IDS.page_size)
+        page = _search_page(connection, search)
+        ids += map(run_name, page.results)
+        lenient.update(extension_of(page).result.lenient_filters)
+        if not page.bookmark or len(ids) >= arguments.limit:
+            _warn_of_leniency(lenient)
+            return ids, base64.urlsafe_b64encode(page.bookmark).decode()
+        search.bookmark = page.bookmark
 
 
 def _warn_of_leniency(filters: set[str]) -> None:
@@ -197,7 +226,7 @@ def _fetch(
                 return rows, place
     except RequestError as error:
         is_of_place = error.reason == "no place"
-        raise CliError("--before is not a position in this list." if is_of_place else str(error)) from error
+        raise CliError(_NO_PLACE if is_of_place else str(error)) from error
     finally:
         client.close()
 
