@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -27,7 +26,7 @@ from littlehorse._web.api.starts import START_QUERY, options_in, start_with_opti
 from littlehorse.client.asynchronous.sending import fields_ignored_by_runs, follow_event
 from littlehorse.client.catalog.descriptions import time_text
 from littlehorse.client.catalog.schemas import to_json
-from littlehorse.client.errors import Conflict, InvalidRequest, NotAllowed, NotFound
+from littlehorse.client.errors import Conflict, InvalidRequest
 from littlehorse.client.events import SentEvent, repeated_event, require_not_lost
 from littlehorse.client.keys import id_of_key, new_id
 from littlehorse.client.repetitions import OTHER_CONTENT, differs, fetch_difference
@@ -43,6 +42,7 @@ from littlehorse.model import (
     PutExternalEventRequest,
     RunWfRequest,
     VariableValue,
+    WfRun,
     WfSpecId,
 )
 
@@ -107,15 +107,15 @@ async def _content(call: Call, event: EventInterface, fields: dict[str, Any]) ->
     return await process(call.body, lambda: event.read_content(fields.get("content")))
 
 
-async def _as_received(call: Call, event: EventInterface, version: WfSpecId | None) -> EventInterface:
-    """Returns an event as the runs of a version read it."""
-    if version is None or not event.definition.HasField("type_information"):
+async def _as_received(call: Call, event: EventInterface, run: WfRun | None) -> EventInterface:
+    """Returns an event as a run reads it."""
+    if run is None:
         return event
 
     async def adapt(types: EventTypes | None) -> EventInterface:
         return event.for_version(types)
 
-    return await call.services.event_types.use(call.connection, _version_name(version), adapt)
+    return await call.services.event_types.use(call.connection, _version_name(run.wf_spec_id), adapt)
 
 
 def _version_name(version: WfSpecId) -> str:
@@ -149,12 +149,14 @@ async def _post_to_key(call: Call) -> Response:
 async def _post_to_run(call: Call) -> Response:
     connection, rpcs, fields = call.connection, call.connection.rpcs, await call.fields()
     run, definition, guid = await call.run_id(), ExternalEventDefId(name=call.path["event"]), call.key_id
-    version, keeps = None, call.query.get("if_missing") == "keep"
-    with suppress(NotAllowed, NotFound):  # the caller may have the right to send events only
-        version = (await connection.call(rpcs.GetWfRun, run)).wf_spec_id
+    keeps, wait = call.query.get("if_missing") == "keep", call.query.get("wait", 0)
+    receiver: WfRun | None = None
 
     async def send(event: EventInterface) -> tuple[ExternalEvent | None, bool]:
-        content = await _content(call, await _as_received(call, event, version), fields)
+        nonlocal receiver
+        if event.definition.HasField("type_information"):  # otherwise, all versions take the JSON as it is
+            receiver = await connection.read(rpcs.GetWfRun, run)  # the caller may have the right to send events only
+        content = await _content(call, await _as_received(call, event, receiver), fields)
         request = PutExternalEventRequest(wf_run_id=run, external_event_def_id=definition, guid=guid, content=content)
         key = None if (given := fields.get("correlation_key")) is None else key_text(given)
         put = plan_for_run(request, is_by_key=bool(call.key_in("run")), correlation_key=key, keeps=keeps)
@@ -171,7 +173,10 @@ async def _post_to_run(call: Call) -> Response:
         return earlier, False
 
     stored, is_new = await call.services.events.use(connection, definition.name, send)
-    sent = await follow_event(connection, stored, is_new, call.query.get("wait", 0))
+    if stored is not None and is_new and receiver is not None and not (stored.claimed or keeps or wait):
+        sent = SentEvent.to_run(stored, is_new, is_lost=False)  # the server has just found the run open
+    else:
+        sent = await follow_event(connection, stored, is_new, wait)
     if not keeps:
         require_not_lost(sent, run, definition.name)
     return _response(
