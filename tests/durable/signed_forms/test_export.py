@@ -139,6 +139,20 @@ def test_a_correction_of_an_earlier_release_is_a_change(client: Client, lh_serve
     assert signature["is_changed_after_signature"]
 
 
+def test_an_export_with_one_page_reads_its_signatures_once(client: Client, lh_server_of_session: Server) -> None:
+    """06/E-5772"""
+    run, rpcs = signed_purchase(client, "tea", "ann"), []
+    with Callers(lh_server_of_session.address) as callers:
+
+        def call(rpc: str, request: object) -> Any:
+            rpcs.append(rpc)
+            return callers.call("anonymous", rpc, request)
+
+        whole = read_page(call, Selection(), limit=1000).signatures
+        assert rpcs.count("ExportSignatures") == 1
+        assert [it for it in whole if it["run"] == run.id] == read_page(call, Selection(run.wf_run_id)).signatures
+
+
 def test_text_stays_text_in_every_table(client: Client, api: httpx.Client) -> None:
     """06/E-5773."""
     run = signed_purchase(client, FORMULA, "007")

@@ -119,7 +119,7 @@ def read_page(call: Call, selection: Selection, bookmark: bytes = b"", limit: in
         cases[entry.signature["run"].partition("_")[0]].append(entry)
     verdicts: dict[_Identity, Verdict] = {}
     for root, own in cases.items():
-        is_whole = selection == Selection(WfRunId(id=root)) and not (bookmark or next_bookmark)
+        is_whole = selection in (Selection(), Selection(WfRunId(id=root))) and not (bookmark or next_bookmark)
         verdicts |= _verdicts(call, root, own, is_whole)
     return ExportPage([{**it, **verdicts[_identity(it)]} for it, _ in entries], next_bookmark)
 
