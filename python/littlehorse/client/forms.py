@@ -13,7 +13,7 @@ from littlehorse._values.converter import json_text
 from littlehorse._values.converter.json_values import to_json_step
 from littlehorse._values.passing.answers import is_written_by_field, omitted_keys, writable_answer
 from littlehorse._values.readers.finished_answers import changed_answers, changed_defaults
-from littlehorse._values.readers.json_text import read_json
+from littlehorse._values.readers.json_text import read_json, reason_text
 from littlehorse._values.readers.schema_values import by_field_name, field_name
 from littlehorse._values.schemas import record_schema_of
 from littlehorse.client.errors import InvalidRequest
@@ -102,7 +102,7 @@ def answers_by_schema(task: InboxTask, answers: Mapping[str, Any]) -> Mapping[st
         others = {name: writable_answer(it) for name, it in answers.items() if name not in ready}
         return ready | form.read(read_json(json_text(others)))
     except (TypeError, ValueError, RecursionError) as error:
-        raise InvalidRequest(f"The answers cannot be sent: {error}") from error
+        raise InvalidRequest(f"The answers cannot be sent: {reason_text(error)}") from error
 
 
 def answers_of(instance: Any, task: InboxTask, is_draft: bool) -> dict[str, Any]:

@@ -19,6 +19,7 @@ from littlehorse._values.notes.secrets import STARS, secret_contents
 from littlehorse._values.passing.booleans import written_with_numbers
 from littlehorse._values.passing.sending import has_timestamps, send_content
 from littlehorse._values.passing.unions import has_validators
+from littlehorse._values.readers.json_text import reason_text
 from littlehorse._values.schemas.own_classes import sent_by_python
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.exceptions import SerdeException
@@ -58,7 +59,7 @@ def to_request_value(
     try:
         written = written_with_numbers(write, value)
     except (SerdeException, ValueError, TypeError) as error:
-        raise InvalidRequest(f"{name} cannot be sent: {error}") from error
+        raise InvalidRequest(f"{name} cannot be sent: {reason_text(error)}") from error
     require_valid_model(value, name)
     return require_real_secrets(written, name)
 

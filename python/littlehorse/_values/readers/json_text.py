@@ -9,6 +9,12 @@ from typing import Any
 from littlehorse._text.json_numbers import written_float
 from littlehorse._text.typed_text import trimmed
 
+DEPTH_MAX = 64
+"""Maximum nesting of objects and arrays in a value, as in the server (decision 008)."""
+_PARSED_DEPTH_MAX = 2 * DEPTH_MAX
+"""Maximum nesting of any parsed text, which may be a schema or enclose values. Recursive code can follow that much."""
+TOO_DEEP = f"nested too deeply: a value can have {DEPTH_MAX} levels"
+
 _TYPOGRAPHIC_QUOTES = "“”„‟«»″＂"
 _STRAIGHT = str.maketrans(dict.fromkeys(_TYPOGRAPHIC_QUOTES, '"'))
 _NAMES: dict[type, str] = {dict: 'an object, e.g. {"a": 1}', list: "an array, e.g. [1, 2]"}
@@ -21,12 +27,33 @@ def read_json(text: str, *, is_file: bool = False) -> Any:
     """
     written = trimmed(text)
     try:
-        return _content(written)
+        content = _content(written)
     except json.JSONDecodeError as error:
         error.lineno += text[: text.find(written)].count("\n")  # empty lines at the start
         raise ValueError(_cause(written, error, is_file)) from error
-    except RecursionError as error:
-        raise ValueError("its brackets are nested too deeply") from error
+    except (ValueError, RecursionError) as error:
+        raise ValueError(reason_text(error)) from error
+    if written.count("[") + written.count("{") > _PARSED_DEPTH_MAX and is_too_deep(content, _PARSED_DEPTH_MAX):
+        raise ValueError(f"it is {TOO_DEEP}")
+    return content
+
+
+def is_too_deep(content: object, depth_max: int = DEPTH_MAX) -> bool:
+    """Returns whether parsed JSON has more levels of objects and arrays."""
+    level: list[Any] = [content] if type(content) in (dict, list) else []
+    for _ in range(depth_max):
+        if not level:
+            break
+        items = (item for each in level for item in (each.values() if type(each) is dict else each))
+        level = [item for item in items if type(item) in (dict, list)]
+    return bool(level)
+
+
+def reason_text(error: Exception) -> str:
+    """Returns why a value cannot be converted. At its own limits, Python would advise to raise them."""
+    if isinstance(error, RecursionError):
+        return f"it is {TOO_DEEP}"
+    return "a number has too many digits" if "set_int_max_str_digits" in str(error) else str(error)
 
 
 def json_of(text: str, expected: type) -> str:
@@ -35,10 +62,7 @@ def json_of(text: str, expected: type) -> str:
 
     if not isinstance(read_json(text), expected):
         raise ValueError(f"it is JSON, but not {_NAMES[expected]}")
-    try:
-        require_supported(trimmed(text))
-    except RecursionError as error:
-        raise ValueError("its brackets are nested too deeply") from error
+    require_supported(trimmed(text))
     return trimmed(text)
 
 

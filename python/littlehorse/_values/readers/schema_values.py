@@ -22,7 +22,7 @@ from littlehorse._values.converter import ValueMismatch
 from littlehorse._values.converter.json_schema import ALIASES, UNCHECKED, WRAPPED, Schema
 from littlehorse._values.converter.json_values import require_supported
 from littlehorse._values.converter.unions import WRAPPER
-from littlehorse._values.readers.json_text import read_json
+from littlehorse._values.readers.json_text import TOO_DEEP, is_too_deep, read_json
 from littlehorse.model import VariableType, VariableValue
 
 _JSON_TYPES = {type(None): "null", bool: "boolean", int: "integer", float: "number", str: "string"}
@@ -345,6 +345,8 @@ def answer_value(content: object, schema: Schema, root: Schema) -> VariableValue
         return VariableValue()
     kind = field_type(schema, root)
     if kind == VariableType.STR and not is_text(schema, root):
+        if is_too_deep([content]):  # the answer is a level too; the server would take deeper JSON for a text
+            raise ValueMismatch(f"is {TOO_DEEP}")
         return VariableValue(str=_supported_json(content))
     if kind == VariableType.INT and isinstance(content, WrittenFloat) and content.exact == int(content.exact):
         content = int(content.exact)

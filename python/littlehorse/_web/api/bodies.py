@@ -7,11 +7,8 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-from littlehorse._values.readers.json_text import read_json
+from littlehorse._values.readers.json_text import DEPTH_MAX, is_too_deep, read_json
 from littlehorse._web.api.responses import Problem
-
-DEPTH_MAX = 64
-"""Maximum nesting of objects and arrays, as in the server (decision 008)."""
 
 INLINE_BYTES_MAX = 16 * 1024
 """Maximum size of a body that is converted on the event loop. It takes about 20 ms if it is all small numbers."""
@@ -32,17 +29,9 @@ def parse_json(body: bytes) -> Any:
         raise Problem(400, f"The body is not UTF-8 from byte {error.start + 1} on") from error
     except ValueError as error:
         raise Problem(400, f"The body cannot be read as JSON: {error}") from error
-    if body.count(b"[") + body.count(b"{") > DEPTH_MAX and _is_too_deep(content):
+    if body.count(b"[") + body.count(b"{") > DEPTH_MAX and is_too_deep(content):
         raise Problem(400, f"The body cannot be read as JSON: its brackets are nested more than {DEPTH_MAX} deep")
     return content
-
-
-def _is_too_deep(content: Any) -> bool:
-    level = [content] if type(content) in (dict, list) else []
-    for _ in range(DEPTH_MAX):
-        items = (item for each in level for item in (each.values() if type(each) is dict else each))
-        level = [item for item in items if type(item) in (dict, list)]
-    return bool(level)
 
 
 async def process[T](body: bytes, work: Callable[[], T]) -> T:

@@ -31,6 +31,7 @@ from littlehorse._values.passing.booleans import written_with_numbers
 from littlehorse._values.passing.external_times import send_with_zones
 from littlehorse._values.passing.passage import is_checked
 from littlehorse._values.passing.sending import send_to_other_program
+from littlehorse._values.readers.json_text import reason_text
 from littlehorse._values.readers.schema_values import unambiguous_input
 from littlehorse._values.schemas import function_schemas
 from littlehorse._values.schemas.own_classes import annotation_of_records, sent_by_python
@@ -437,4 +438,4 @@ def _to_value(value: Any, annotation: Any, input: VariableDef, is_external: bool
     try:
         return written_with_numbers(write, value, annotation)
     except (SerdeException, ValueError, TypeError) as error:
-        raise InvalidRequest(f"{input.name} cannot be sent: {error}") from error
+        raise InvalidRequest(f"{input.name} cannot be sent: {reason_text(error)}") from error

@@ -18,6 +18,7 @@ from littlehorse._values.passing.arguments import received
 from littlehorse._values.passing.booleans import written_with_numbers
 from littlehorse._values.passing.conditions import has_raw_validators, has_validators, validated_argument
 from littlehorse._values.passing.sending import is_wrapped
+from littlehorse._values.readers.json_text import reason_text
 from littlehorse._values.schemas import schema_of
 from littlehorse._values.schemas.own_classes import sent_by_python
 from littlehorse.client.errors import InvalidRequest
@@ -174,7 +175,7 @@ def checked_input(value: Any, annotation: Any, name: str) -> VariableValue:
             return to_variable_value(value)
         written = _writer_of(annotation)(value)
     except (SerdeException, ValueError, TypeError) as error:
-        raise InvalidRequest(f"{name} cannot be sent: {error}") from error
+        raise InvalidRequest(f"{name} cannot be sent: {reason_text(error)}") from error
     return require_real_secrets(written, name)
 
 
