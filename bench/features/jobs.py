@@ -6,10 +6,11 @@ import json
 import time
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
+from functools import partial
 from tempfile import mkdtemp
 from typing import Any
 
-from bench.features import programs
+from bench.features import programs, projects
 from bench.features.site import TIMEOUT_S, Site
 from bench.server import BenchError
 from littlehorse.client import AsyncClient, Range, Run
@@ -37,6 +38,12 @@ class Job:
     """By the name of the interface. `contract` makes the calls of a published client."""
     uses_up_data: bool = False
     """Whether each way needs a newly prepared server."""
+    divisor: int = 1
+    """By how much the sizes are divided, for items such as workflows, of which nobody has thousands."""
+
+    def count_for(self, size: int) -> int:
+        """Returns the number of the items for a size."""
+        return max(size // self.divisor, 1)
 
 
 def _nothing(site: Site, count: int) -> None:
@@ -60,13 +67,27 @@ def _waiting_runs(site: Site, count: int) -> None:
     _start_all(site, programs.waiting, count)
 
 
-def _open_forms(site: Site, count: int) -> list[Run[Any]]:
-    runs, deadline = _start_all(site, programs.approval, count), time.monotonic() + TIMEOUT_S
-    while sum(1 for _ in site.client.user_tasks()) < count:
+def _await_count(count: int, look: Callable[[], int], what: str) -> int:
+    deadline = time.monotonic() + TIMEOUT_S
+    while (found := look()) < count:
         if time.monotonic() > deadline:
-            raise BenchError("the forms have not opened")
+            raise BenchError(f"there are only {found} {what}")
         time.sleep(POLL_S)
+    return found
+
+
+def _open_forms(site: Site, count: int) -> list[Run[Any]]:
+    runs = _start_all(site, programs.approval, count)
+    _await_count(count, lambda: sum(1 for _ in site.client.user_tasks()), "open forms")
     return runs
+
+
+def _failed_runs(site: Site, count: int) -> None:
+    """Lets runs fail, and removes the cause."""
+    fix = site.folder / "fix"
+    site.client.start_many(site.client.workflow(programs.broken, key=f"r{it}").prepare(str(fix)) for it in range(count))
+    _await_count(count, lambda: site.client.count_runs("broken", status="ERROR"), "failed runs")
+    fix.touch()
 
 
 def _signatures(site: Site, count: int) -> None:
@@ -160,6 +181,26 @@ def _wait_by_http(site: Site, count: int) -> int:
         return sum(json.load(waiter.getresponse()).get("result") == number + 1 for number, waiter in enumerate(waiters))
 
 
+def _until_repaired(rescue: Way) -> Way:
+    def repair(site: Site, count: int) -> int:
+        rescue(site, count)
+        return _await_count(count, lambda: site.client.count_runs("broken", status="COMPLETED"), "repaired runs")
+
+    return repair
+
+
+def _rescue_by_lh(site: Site, count: int) -> int:
+    """Tries one run, and continues at the highest rate that the server allows."""
+    repair = json.loads(site.lh("repairs", "rescue", "broken", "--rate=100", "--output=json"))
+    if count > 1:
+        site.lh("repairs", "continue", repair["id"], "--wait")
+    return count
+
+
+def _count_by_python(site: Site, number: int) -> object:
+    return site.python("-c", "from littlehorse.client import Client; Client().count_runs('quick')")
+
+
 def _back_up_and_restore(site: Site, count: int) -> int:
     folder = mkdtemp(dir=site.folder)
     site.lh("backups", "create", f"{folder}/backup")
@@ -179,6 +220,7 @@ JOBS = {
             "client": _each(lambda site, it: site.client.start(programs.waiting, it)),
             "contract": _each(_start_by_contract),
             "HTTP": _each(lambda site, it: site.http("/v1/workflows/waiting/runs", {"number": it})),
+            "Django": Site.start_in_django,
         },
     ),
     "result": Job(
@@ -261,6 +303,42 @@ JOBS = {
             "client": lambda site, _: sum(it.name == "book" for it in _steps_by_client(site)),
             "lh": lambda site, _: site.lh("steps", "list", "long").count("book"),
         },
+    ),
+    "repair": Job(
+        _failed_runs,
+        {
+            "client": _until_repaired(_each(lambda site, it: site.client.run(f"r{it}").rescue())),
+            "HTTP": _until_repaired(_each(lambda site, it: site.http(f"/v1/runs/r{it}/rescue", {}))),
+            "lh": _until_repaired(_rescue_by_lh),
+        },
+        uses_up_data=True,
+    ),
+    "command": Job(
+        _nothing,
+        {"client": _each(_count_by_python), "lh": _each(lambda site, _: site.lh("runs", "count", "quick"))},
+        divisor=30,
+    ),
+    "deploy": Job(
+        projects.write,
+        {"client": projects.deploy_by_python, "lh": projects.deploy_by_lh},
+        uses_up_data=True,
+        divisor=30,
+    ),
+    "worker": Job(
+        projects.write_and_deploy,
+        {"client": projects.work_by_python, "lh": projects.work_by_lh},
+        uses_up_data=True,
+        divisor=30,
+    ),
+    # `lh deploy` comes second, so that it finds the same edit.
+    "reload": Job(projects.develop, {"lh dev": projects.edit_and_reload, "lh": projects.deploy_by_lh}, divisor=30),
+    "tests": Job(
+        projects.write_tests,
+        {
+            "world": partial(projects.run_tests, "test_in_world"),
+            "lh_server": partial(projects.run_tests, "test_on_server"),
+        },
+        divisor=30,
     ),
     "backup": Job(_finished_runs, {"lh": _back_up_and_restore}),
     "erase": Job(_finished_runs, {"lh": _erase_one}),

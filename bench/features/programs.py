@@ -1,6 +1,7 @@
 """Defines the workflows of the jobs."""
 
 from dataclasses import dataclass
+from pathlib import Path
 
 from littlehorse.durable import ask_signed, receive, task, workflow
 
@@ -35,6 +36,18 @@ async def approval(number: int) -> int:
     """Books what Ada has signed."""
     await ask_signed(Approval, user="ada", shows="number")
     return await book(number)
+
+
+@task(retries=0)
+def read_fix(path: str) -> None:
+    """Fails until a file exists."""
+    Path(path).read_bytes()
+
+
+@workflow
+async def broken(path: str) -> None:
+    """Needs a rescue."""
+    await read_fix(path)
 
 
 @workflow

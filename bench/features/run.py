@@ -75,15 +75,17 @@ def main(words: list[str]) -> int:
     for name in options.only:
         print(f"measuring {name}", file=sys.stderr)
         seconds: defaultdict[str, dict[int, float]] = defaultdict(dict)
+        job = JOBS[name]
+        few, many = map(job.count_for, options.sizes)
         try:
-            for count in options.sizes:
-                for interface, elapsed in measure(JOBS[name], count, options.out).items():
+            for count in dict.fromkeys((few, many)):
+                for interface, elapsed in measure(job, count, options.out).items():
                     seconds[interface][count] = elapsed
         except BenchError as error:
             print(f"{name}: {error}", file=sys.stderr)
             continue
         results[name] = seconds
-        rows += rows_of(name, seconds, small, large)
+        rows += rows_of(name if job.divisor == 1 else f"{name} ({few:,} and {many:,})", seconds, few, many)
     print(aligned(rows, 2))
     (options.out / "features.json").write_text(json.dumps(results, indent=2))
     return int(len(results) < len(options.only))

@@ -32,32 +32,53 @@ class Site:
 
     def __init__(self, server: Server, log: Path, stack: contextlib.ExitStack) -> None:
         host, _, port = server.address.rpartition(":")
-        self._settings = {"LHC_API_HOST": host, "LHC_API_PORT": port}
+        settings = {"LHC_API_HOST": host, "LHC_API_PORT": port}
+        paths = os.pathsep.join(filter(None, [os.environ.get("PYTHONPATH"), str(PROGRAMS.parents[2])]))
+        self._environment = os.environ | settings | {"PYTHONPATH": paths}
         self._stack = stack
         self._request_ids = itertools.count()
-        self.folder = log.parent
+        self.folder = log.parent.absolute()
+        self.started: dict[str, subprocess.Popen[str]] = {}
+        """The latest process of each command."""
         self.process_id = server.process_id
         self.config = stack.enter_context(LHConfig())
-        self.config.load(self._settings)
+        self.config.load(settings)
         self.client = stack.enter_context(Client(self.config))
         self._web_address = urlsplit(dashboard_url(log)).netloc
 
     def lh(self, *words: object) -> str:
-        """Runs a command in a new process, and returns its output."""
-        command = [LH, *map(str, words)]
-        ended = subprocess.run(command, env=os.environ | self._settings, capture_output=True, text=True, check=False)
+        """Runs a command in a new process in `folder`, and returns its output."""
+        return self._run(LH, *words)
+
+    def python(self, *words: object) -> str:
+        """Does the same for Python."""
+        return self._run(sys.executable, *words)
+
+    def _run(self, *words: object) -> str:
+        command = list(map(str, words))
+        ended = subprocess.run(
+            command, cwd=self.folder, env=self._environment, capture_output=True, text=True, check=False
+        )
         if ended.returncode:
-            raise BenchError(f"lh {words[0]} has failed: {ended.stderr}")
+            raise BenchError(f"{' '.join(command[:2])} has failed: {ended.stderr or ended.stdout}")
         return ended.stdout
 
-    def start(self, *words: object) -> subprocess.Popen[str]:
+    def start(self, command: str, *words: object) -> subprocess.Popen[str]:
         """Starts a command that runs until the site is closed."""
-        process = subprocess.Popen(
-            [LH, *map(str, words)],
-            env=os.environ | self._settings,
+        return self._start(command, LH, command, *words)
+
+    def start_python(self, *words: object) -> subprocess.Popen[str]:
+        """Does the same for Python."""
+        return self._start("python", sys.executable, *words)
+
+    def _start(self, name: str, *words: object) -> subprocess.Popen[str]:
+        process = self.started[name] = subprocess.Popen(
+            list(map(str, words)),
+            cwd=self.folder,
+            env=self._environment,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
-            stderr=self._stack.enter_context((self.folder / f"{words[0]}.log").open("w")),
+            stderr=self._stack.enter_context((self.folder / f"{name}.log").open("a")),
             text=True,
         )
         self._stack.enter_context(process)
@@ -107,10 +128,23 @@ class Site:
             raise BenchError(f"lh mcp has refused {method}: {response}")
         return response["result"]
 
+    @cached_property
+    def _django(self) -> subprocess.Popen[str]:
+        return self.start_python("-m", "bench.features.django_views", self.folder / "django.sqlite3")
+
+    def start_in_django(self, count: int) -> int:
+        """Starts runs, each in a transaction of its own, and returns how many the server has accepted."""
+        print(count, file=self._django.stdin, flush=True)
+        if not (answer := next(iter(self._django.stdout or ()), "")):
+            raise BenchError("Django has ended")
+        return int(answer)
+
     def warm_up(self, interface: str) -> None:
         """Starts what a user of an interface has running already."""
         if interface == "HTTP":
             self.http("/v1/workflows")
+        elif interface == "Django":
+            self.start_in_django(1)
         elif interface == "MCP":
             client = {"name": "bench", "version": "1"}
             self.mcp("initialize", {"protocolVersion": "2025-06-18", "capabilities": {}, "clientInfo": client})

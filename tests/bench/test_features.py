@@ -19,6 +19,10 @@ def test_a_row_compares_with_the_fastest_interface_and_with_the_small_job() -> N
     ]
 
 
+def test_a_job_with_costly_items_has_fewer_of_them() -> None:
+    assert [JOBS[name].count_for(size) for name in ("ids", "reload") for size in (2, 3000)] == [2, 3000, 1, 100]
+
+
 @pytest.mark.slow
 def test_an_interface_that_misses_an_item_has_no_figure(tmp_path: Path) -> None:
     job = replace(JOBS["ids"], prepare=lambda site, count: JOBS["ids"].prepare(site, count - 1))
