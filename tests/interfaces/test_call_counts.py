@@ -1,4 +1,4 @@
-"""Lists, deployments, events and exports make no call that they can do without."""
+"""Lists, deployments, workers and events make no call that they can do without."""
 
 import subprocess
 import sys
@@ -10,10 +10,13 @@ from typing import Any
 import grpc
 import pytest
 
+from littlehorse._cli.commands.work.reload import Reloader
 from littlehorse._cli.main import main
 from littlehorse._web.api import connection
 from littlehorse.client import Client
-from littlehorse.durable import deploy, receive, workflow
+from littlehorse.config import LHConfig
+from littlehorse.durable import deploy, receive, task, workflow
+from littlehorse.durable.deploying.job_options import store_unless_deployed
 from littlehorse.testing import Server, until
 from tests.support.patches import patch_in_this_thread
 from tests.web.api.conftest import ok, serving
@@ -37,6 +40,16 @@ async def report(text: str) -> None:
 async def delivery() -> int:
     address = await receive("address", dict[str, str])
     return len(address) + await receive("weight", int)
+
+
+@task
+async def archive(text: str) -> None:
+    return
+
+
+@workflow
+async def archiving() -> None:
+    await archive("")
 
 
 @pytest.fixture
@@ -101,6 +114,22 @@ def test_schedules_may_exceed_one_message(client: Client, deploy_report: Callabl
     ids = schedule_reports(client, 5, "x" * 900_000)
     assert [it.id for it in client.schedules("report")] == ids
     assert deploy_report() == 0
+
+
+def test_a_worker_checks_a_deployed_task_in_two_calls(lh_server: Server, calls: Counter[str]) -> None:
+    deploy(archiving)
+    calls.clear()
+    with LHConfig() as config:
+        store_unless_deployed(archive, config)
+    assert calls == {"GetTaskDefSchema": 1, "GetLatestWfSpec": 1}
+
+
+def test_a_reload_begins_at_the_first_check_after_an_edit(tmp_path: Path) -> None:
+    program = tmp_path / "edited.py"
+    program.touch()
+    reloader = Reloader(str(program))
+    program.write_text(PROGRAM)
+    assert reloader.changed_file() == program.resolve()
 
 
 def test_a_list_of_ids_reads_no_run(client: Client, calls: Counter[str], capsys: pytest.CaptureFixture[str]) -> None:

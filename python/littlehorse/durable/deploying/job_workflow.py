@@ -400,18 +400,19 @@ def register_if_missing(call: Call, workflow: str, *, creates: bool = True) -> N
     if not task:
         return
     with ignoring(NOT_FOUND, PERMISSION_DENIED):
-        task_def = call(RPC.GetTaskDef, TaskDefId(name=task))
-        latest = _find_latest(call, task_def, workflow)
-        if latest is None and not creates:
-            return
-        if latest is None or task_of_jobs(latest.wf_spec):  # otherwise a workflow of the user has this name
-            register_job_workflow(call, task_def, Job({}))
+        latest = _latest_spec(call, workflow)
+        if creates if latest is None else task_of_jobs(latest):  # a workflow of the user may have this name
+            register_job_workflow(call, call(RPC.GetTaskDef, TaskDefId(name=task)), Job({}))
 
 
 def _find_latest(call: Call, task_def: TaskDef, name: str) -> JobWorkflow | None:
+    return None if (latest := _latest_spec(call, name)) is None else JobWorkflow(task_def, latest)
+
+
+def _latest_spec(call: Call, name: str) -> WfSpec | None:
     """Returns the latest version; None if there is none, or the caller may not read it."""
     with ignoring(NOT_FOUND, PERMISSION_DENIED):
-        return JobWorkflow(task_def, call(RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=name)))
+        return call(RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=name))
     return None
 
 

@@ -20,6 +20,9 @@ from littlehorse._cli.user_code import place_in_package
 POLL_SECONDS = 0.3
 """Interval of the checks for changed files."""
 
+_QUIET_SECONDS = 0.1
+"""Time without a further change after which an editor or a formatter counts as having finished."""
+
 WAITING = "Waiting for a change. Press Ctrl-C to stop."
 
 DEV_ADDRESSES = "LH_DEV_ADDRESSES"
@@ -65,7 +68,11 @@ class Reloader:
 
     def changed_file(self) -> Path | None:
         """Returns a file that was changed, added or removed, once the changes have ceased: editors write in steps."""
-        return None if self._scan() else min(self._changed, default=None)
+        if self._scan():
+            time.sleep(_QUIET_SECONDS)
+            if self._scan():
+                return None
+        return min(self._changed, default=None)
 
     def wait_for_change(self, has_ended: Callable[[], bool] = bool) -> None:
         """Returns when a file has changed, or when `has_ended` returns True. The default, `bool`, never does."""
