@@ -54,7 +54,7 @@ class LetterWriter:
         shown = [
             self._form(row, notice, is_reminder=entry not in new)
             for entry, notice in islice(forms.items(), PROBLEMS_MAX)
-            if (row := listing.task_at(self._tasks, entry)) is not None
+            for _, row in listing.tasks_at(self._tasks, [entry])
         ]
         paragraphs = [*appointments, *shown, *map(self._case, cases)]
         if not paragraphs:
