@@ -102,7 +102,7 @@ def answers_by_schema(task: InboxTask, answers: Mapping[str, Any]) -> Mapping[st
         others = {name: writable_answer(it) for name, it in answers.items() if name not in ready}
         return ready | form.read(read_json(json_text(others)))
     except (TypeError, ValueError, RecursionError) as error:
-        raise InvalidRequest(f"The answers cannot be sent: {reason_text(error)}") from error
+        raise InvalidRequest(f"The answers cannot be sent: {reason_text(error, *answers.values())}") from error
 
 
 def answers_of(instance: Any, task: InboxTask, is_draft: bool) -> dict[str, Any]:

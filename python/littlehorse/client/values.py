@@ -59,7 +59,7 @@ def to_request_value(
     try:
         written = written_with_numbers(write, value)
     except (SerdeException, ValueError, TypeError) as error:
-        raise InvalidRequest(f"{name} cannot be sent: {reason_text(error)}") from error
+        raise InvalidRequest(f"{name} cannot be sent: {reason_text(error, value)}") from error
     require_valid_model(value, name)
     return require_real_secrets(written, name)
 

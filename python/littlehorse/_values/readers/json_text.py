@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter
+from functools import partial
 from typing import Any
 
 from littlehorse._text.json_numbers import written_float
@@ -14,6 +15,9 @@ DEPTH_MAX = 64
 _PARSED_DEPTH_MAX = 2 * DEPTH_MAX
 """Maximum nesting of any parsed text, which may be a schema or enclose values. Recursive code can follow that much."""
 TOO_DEEP = f"nested too deeply: a value can have {DEPTH_MAX} levels"
+_NUMBER_BITS_MAX = 1024
+"""Size from which an integer does not even fit into a float."""
+_TOO_LONG = "a number has too many digits"
 
 _TYPOGRAPHIC_QUOTES = "“”„‟«»″＂"
 _STRAIGHT = str.maketrans(dict.fromkeys(_TYPOGRAPHIC_QUOTES, '"'))
@@ -31,8 +35,11 @@ def read_json(text: str, *, is_file: bool = False) -> Any:
     except json.JSONDecodeError as error:
         error.lineno += text[: text.find(written)].count("\n")  # empty lines at the start
         raise ValueError(_cause(written, error, is_file)) from error
-    except (ValueError, RecursionError) as error:
+    except RecursionError as error:
         raise ValueError(reason_text(error)) from error
+    except ValueError:
+        _EXPLAINING_DECODER.decode(written)  # raises the same error, or a clearer one for an integer
+        raise
     if written.count("[") + written.count("{") > _PARSED_DEPTH_MAX and is_too_deep(content, _PARSED_DEPTH_MAX):
         raise ValueError(f"it is {TOO_DEEP}")
     return content
@@ -49,11 +56,11 @@ def is_too_deep(content: object, depth_max: int = DEPTH_MAX) -> bool:
     return bool(level)
 
 
-def reason_text(error: Exception) -> str:
-    """Returns why a value cannot be converted. At its own limits, Python would advise to raise them."""
+def reason_text(error: Exception, *values: object) -> str:
+    """Returns why some values cannot be converted. At its own limits, Python would advise to raise them."""
     if isinstance(error, RecursionError):
         return f"it is {TOO_DEEP}"
-    return "a number has too many digits" if "set_int_max_str_digits" in str(error) else str(error)
+    return _TOO_LONG if any(isinstance(it, int) and it.bit_length() > _NUMBER_BITS_MAX for it in values) else str(error)
 
 
 def json_of(text: str, expected: type) -> str:
@@ -82,7 +89,19 @@ def _no_number(name: str) -> object:
     raise ValueError(f"JSON has no {name}")
 
 
-_DECODER = json.JSONDecoder(object_pairs_hook=_object, parse_float=written_float, parse_constant=_no_number)
+def _integer(text: str) -> int:
+    try:
+        return int(text)
+    except ValueError:
+        raise ValueError(_TOO_LONG) from None
+
+
+_new_decoder = partial(
+    json.JSONDecoder, object_pairs_hook=_object, parse_float=written_float, parse_constant=_no_number
+)
+_DECODER = _new_decoder()
+_EXPLAINING_DECODER = _new_decoder(parse_int=_integer)
+"""It is slower, because it calls Python for each integer."""
 
 
 def _cause(text: str, error: json.JSONDecodeError, is_file: bool) -> str:

@@ -438,4 +438,4 @@ def _to_value(value: Any, annotation: Any, input: VariableDef, is_external: bool
     try:
         return written_with_numbers(write, value, annotation)
     except (SerdeException, ValueError, TypeError) as error:
-        raise InvalidRequest(f"{input.name} cannot be sent: {reason_text(error)}") from error
+        raise InvalidRequest(f"{input.name} cannot be sent: {reason_text(error, value)}") from error

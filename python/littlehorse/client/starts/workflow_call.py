@@ -175,7 +175,7 @@ def checked_input(value: Any, annotation: Any, name: str) -> VariableValue:
             return to_variable_value(value)
         written = _writer_of(annotation)(value)
     except (SerdeException, ValueError, TypeError) as error:
-        raise InvalidRequest(f"{name} cannot be sent: {reason_text(error)}") from error
+        raise InvalidRequest(f"{name} cannot be sent: {reason_text(error, value)}") from error
     return require_real_secrets(written, name)
 
 
