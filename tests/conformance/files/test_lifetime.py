@@ -300,6 +300,9 @@ def test_an_unused_upload_goes_after_a_day_and_is_then_refused(site: Site, clien
     assert not is_stored(file)
     with pytest.raises(InvalidRequest, match="does not have this file"):
         client.start(keeping, file)
+    with pytest.raises(InvalidRequest, match="does not have this file"):
+        open_form(asked := client.start(asking), "clerks").complete("ann", Scan(file))
+    asked.delete(force=True)
 
 
 def test_each_child_holds_only_its_own_file(site: Site, client: Client) -> None:

@@ -38,7 +38,7 @@ pub async fn around_call(
     request: Bytes,
 ) -> Result<EncodedFrames, Status> {
     if rpc.takes_values() && names_in(&request).next().is_some() {
-        Box::pin(keep_named(frontend, caller, &request)).await?;
+        Box::pin(keep_named(frontend, rpc, caller, &request)).await?;
     }
     let response = hot::handle(frontend, rpc, caller, request).await?;
     if rpc.returns_values() { inline_blobs::in_response(frontend, caller, response).await } else { Ok(response) }
@@ -48,9 +48,16 @@ pub async fn around_call(
 ///
 /// # Errors
 /// `INVALID_ARGUMENT` if one of them is gone, because no acknowledged run may name such a blob.
-async fn keep_named(frontend: &Frontend, caller: &Caller, request: &[u8]) -> Result<(), Status> {
+async fn keep_named(frontend: &Frontend, rpc: HotRpc, caller: &Caller, request: &[u8]) -> Result<(), Status> {
+    let names = match rpc {
+        // The answer to a form has the JSON of a field as a text.
+        HotRpc::CompleteUserTaskRun | HotRpc::SaveUserTaskRunProgress | HotRpc::ChangeInboxTask => {
+            names_in(request).map(|name| name.text.to_owned()).collect()
+        }
+        _ => inline_blobs::names_of_files(request),
+    };
     let mut replies = Vec::new();
-    for name in inline_blobs::names_of_files(request).iter().filter_map(|name| BlobName::parse(name)) {
+    for name in names.iter().filter_map(|name| BlobName::parse(name)) {
         let content = Some(BlobContent { size: name.size, sha256: name.sha256.to_owned() });
         let keep = command::Kind::PutBlob(PutBlob { id: name.id().to_vec(), chunk: None, content });
         replies.push(frontend.propose(
