@@ -16,6 +16,7 @@ from littlehorse._cli.unknown_workflow import raise_if_unknown
 from littlehorse._operations.refusal import OperationRefused
 from littlehorse._runs.display.terminal import Screen, one_line
 from littlehorse._text.typed_text import quoted
+from littlehorse._values.files.descriptions import without_blob_names
 
 # Commands that need no server.
 WITHOUT_SERVER = ("contexts", "dev", "login", "logout")
@@ -80,4 +81,4 @@ def _run_names(connection: Connection, given: str | list[str]) -> str | list[str
 def _print_error(message: str, details: Sequence[str] = ()) -> None:
     """Prints an error to standard error. Messages of servers may contain text of users, so they are escaped."""
     for line in [f"lh: {one_line(message)}", *details]:
-        print(Screen.of(sys.stderr).finish(line), file=sys.stderr)
+        print(Screen.of(sys.stderr).finish(without_blob_names(line)), file=sys.stderr)

@@ -18,6 +18,8 @@ from littlehorse._mcp.names import tool_name
 from littlehorse._mcp.run_state import WAIT_SECONDS
 from littlehorse._mcp.tool_changes import ToolChanges
 from littlehorse._mcp.tools import State, Tools, start_schema
+from littlehorse._values.files.descriptions import without_blob_names
+from littlehorse._values.files.name import PREFIX
 from littlehorse.client import ClientError
 from littlehorse.client.catalog.workflow import Workflow
 from littlehorse.client.connection import AsyncConnection
@@ -89,6 +91,9 @@ class WorkflowServer(MCPServer[Any]):
             raise
         except ClientError as error:
             raise ToolError(error.message) from error
+        if isinstance(result, CallToolResult) and any(PREFIX in getattr(part, "text", "") for part in result.content):
+            # The name of a blob must not reach the provider of a model (11/E-9422).
+            result = _result(json.loads(without_blob_names(json.dumps(result.structured_content))))
         if isinstance(result, CallToolResult) and ("_" not in name or name == WAITING_TOOL):
             result.is_error = result.is_error or result.structured_content["status"] in FAILED
         return result

@@ -126,7 +126,7 @@ def _changed_variables(change: RunChange) -> list[str]:
 def _content(value: VariableValue) -> object:
     """Returns what a value means, whatever its type notes, the spelling of its JSON, and the order of its keys are."""
     if value.WhichOneof("value") in ("json_obj", "json_arr", "array", "map", "struct"):
-        return json.dumps(json.loads(value_text(value)), sort_keys=True)
+        return json.dumps(json.loads(value.json_obj or value.json_arr or value_text(value)), sort_keys=True)
     return [content for _, content in value.ListFields()], value.WhichOneof("value")
 
 

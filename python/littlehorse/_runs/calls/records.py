@@ -18,6 +18,7 @@ from littlehorse._runs.story.function_steps import is_computing, task_run_as_cal
 from littlehorse._runs.story.python_values import raised_in, raising_function
 from littlehorse._runs.story.resumable.step_context import context_of
 from littlehorse._text.run_ids import run_name
+from littlehorse._values.files.descriptions import with_described_files
 from littlehorse._values.passing.saved_rows import without_placeholder
 from littlehorse._values.readers.variables import value_text
 from littlehorse.model import (
@@ -292,7 +293,7 @@ def short_text(value: VariableValue) -> str:
         case "bytes":
             return f"<{len(value.bytes):,} bytes>"
         case "str":
-            text = json.dumps(value.str[:VALUE_LENGTH_MAX], ensure_ascii=False)
+            text = json.dumps(with_described_files(value.str)[:VALUE_LENGTH_MAX], ensure_ascii=False)
         case _:
             text = " ".join(value_text(value)[: 2 * VALUE_LENGTH_MAX].splitlines())
     return text if len(text) <= VALUE_LENGTH_MAX else f"{text[: VALUE_LENGTH_MAX - 1]}…"

@@ -6,6 +6,8 @@ import json
 import re
 
 from littlehorse._text.json_numbers import read_stored_json, write_json
+from littlehorse._values.files.descriptions import describe_blob
+from littlehorse._values.files.name import blob_named
 from littlehorse.model import VariableValue
 
 _BASE64 = re.compile(r"[A-Za-z0-9+/_-]+={0,2}")
@@ -32,6 +34,8 @@ def with_named_files(value: VariableValue) -> VariableValue:
 
 def _named(data: object) -> object:
     match data:
+        case {"name": str(name), "content": str(content), **others} if not others and (blob := blob_named(content)):
+            return describe_blob(name, blob)
         case {"name": str(name), "content": str(content), **others} if not others and is_file_content(content):
             return f"{name} ({len(content.rstrip('=')) * 3 // 4:,} bytes)"
         case dict():

@@ -97,6 +97,11 @@ def in_current_words(message: str, status_word: Callable[[str], str]) -> str:
     return _STATUS.sub(lambda status: status_word(status[0]), message)
 
 
+def is_missing_file(details: str) -> bool:
+    """Returns whether the server has refused a request because a blob that it names is gone (03/E-9404)."""
+    return "The server does not have this file" in details
+
+
 def is_full_disk(details: str) -> bool:
     """Returns whether the text of RESOURCE_EXHAUSTED names a full disk, rather than a value that is too large."""
     return details.startswith("the disk of the server is ")

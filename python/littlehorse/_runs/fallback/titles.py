@@ -8,6 +8,7 @@ from itertools import islice
 
 from littlehorse._connection.admin.run_title_pb2 import TitlePart
 from littlehorse._runs.fallback.names import named_variables
+from littlehorse._values.files.name import blob_named
 from littlehorse._values.readers.variables import value_text
 from littlehorse.model import ThreadVarDef, Variable, VariableValue, WfSpec
 
@@ -70,7 +71,7 @@ def _values_in_json(text: str) -> list[str]:
         return []
     while isinstance(content, dict | list):
         members = list(content.values()) if isinstance(content, dict) else content
-        if texts := [member for member in members if isinstance(member, str)]:
+        if texts := [member for member in members if isinstance(member, str) and not blob_named(member)]:
             return texts
         content = next((member for member in members if isinstance(member, dict | list)), None)
     return []

@@ -6,6 +6,7 @@ passes that name on as a text, and only the user's own code loads the bytes.
 | File | Contents |
 |---|---|
 | `name.py` | the name of a blob |
+| `descriptions.py` | what people see instead of a name |
 | `content.py` | the members of `File` |
 | `reader.py` | a blob as a stream |
 | `upload.py` | a stream as a blob |

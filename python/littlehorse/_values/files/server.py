@@ -89,6 +89,17 @@ def _with_settings(settings: tuple[tuple[str, str], ...]) -> ConfiguredBlobs:
 
 
 @contextlib.contextmanager
+def as_rpc_errors() -> Iterator[None]:
+    """Raises the grpc.RpcError behind an error of `ServerBlobs`. Any other OSError stays as it is."""
+    try:
+        yield
+    except OSError as error:
+        if isinstance(error.__cause__, grpc.RpcError):
+            raise error.__cause__ from None
+        raise
+
+
+@contextlib.contextmanager
 def _as_os_errors() -> Iterator[None]:
     try:
         yield

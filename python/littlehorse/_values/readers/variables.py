@@ -12,6 +12,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse._text.run_ids import is_run_name, run_id_of, run_name
 from littlehorse._text.typed_text import plain, trimmed
+from littlehorse._values.files.descriptions import with_described_files
 from littlehorse._values.readers.composites import StructDefs, typed_value
 from littlehorse._values.readers.json_text import json_of, read_json
 from littlehorse._values.readers.numbers import read_double, read_int
@@ -56,7 +57,7 @@ def json_value(content: object, declared: TypeDefinition, struct_defs: StructDef
 
 
 def value_text(value: VariableValue) -> str:
-    """Formats a value for tables."""
+    """Formats a value for tables. An uploaded file appears by its name and its size."""
     case = value.WhichOneof("value")
     if case is None:
         return "-"
@@ -77,7 +78,7 @@ def value_text(value: VariableValue) -> str:
     if case == "map":
         entries = (f"{value_text(entry.key)}: {value_text(entry.value)}" for entry in content.entries)
         return f"{{{', '.join(entries)}}}"
-    return str(content)
+    return with_described_files(str(content))
 
 
 def seconds_between(start: Timestamp, end: Timestamp) -> float:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from littlehorse._values.converter.json_schema import BOUNDS, INTEGER, PATTERNS, Schema
+from littlehorse._values.converter.json_schema import BOUNDS, INTEGER, PATTERNS, STREAMED, Schema
 
 _FORMATS: dict[str, Schema] = {
     "byte": {"contentEncoding": "base64"},
@@ -29,6 +29,8 @@ class _Simplifier:
         own = {key: it for key, it in schema.items() if not key.startswith(("x-", "$")) and key != "propertyNames"}
         if own.get("default", 0) is None:
             del own["default"]
+        if schema.get(STREAMED):
+            return {"type": "string", "description": "base64, or the content of a file that was uploaded over HTTP"}
         if "$ref" in schema:
             name = schema["$ref"].removeprefix("#/$defs/")
             definition, self._expansions = self._root["$defs"][name], self._expansions + 1
