@@ -310,7 +310,7 @@ def _identify(message: Message, arguments: tuple[Any, ...]) -> None:
 def _require_sizes(message: Message) -> None:
     for name, value in message.values.items():
         if value.ByteSize() > VALUE_BYTES_MAX:
-            raise InvalidRequest(f"{name} has {value.ByteSize():,} bytes, more than 3 MiB: pass a reference instead")
+            raise InvalidRequest(f"{name} has {value.ByteSize():,} bytes, more than 3 MiB: upload it as a File instead")
 
 
 def _require_named_inputs(name: str, positional: Sequence[Any]) -> None:

@@ -47,8 +47,8 @@ class ReportTooLarge(Exception):
     def __init__(self, what: str, size: int) -> None:
         super().__init__(
             f"{what} is too large: its message has {size:,} bytes. A server reads at most "
-            f"{settings.REPORT_MAX_BYTES:,} bytes and stores values of up to {STORED_VALUE_MAX_BYTES:,}. Store the "
-            "data elsewhere and return its location."
+            f"{settings.REPORT_MAX_BYTES:,} bytes and stores values of up to {STORED_VALUE_MAX_BYTES:,}. Return "
+            "larger data as a file, with File.upload, or return its location."
         )
 
 

@@ -11,6 +11,7 @@
 | `answers.py` | the form of a user task |
 | `catalog.py` | finds workflows on the server |
 | `descriptions.py` | runs and user tasks as JSON |
+| `files.py` | the places of files in a schema, and the limit for inline ones |
 | `file_names.py` | the kind of a file, and a name that is safe to save |
 | `signature_export.py` | signatures as JSON and as CSV, for auditors |
 | `later_calls/` | compares the calls of a case with its signatures, for that export |

@@ -326,7 +326,7 @@ class RunState:
             rows, size = self._encode(header | {"count": self.heap.count}, accepts_long_texts)
         if size > STATE_BYTES_MAX:
             raise Fault(
-                f"The variables of this run take more than {STATE_BYTES_MAX >> 20} MiB: have tasks store the data, or "
+                f"The variables of this run take more than {STATE_BYTES_MAX >> 20} MiB: keep large data in files, or "
                 "split the work among child workflows"
             )
         if base:
