@@ -39,6 +39,7 @@ from littlehorse._runs.story.run_data import fetch_failed_steps, fetch_history
 from littlehorse._runs.story.wait_reasons import handled_events
 from littlehorse._text.definition_names import event_name
 from littlehorse._text.run_ids import run_name
+from littlehorse._values.files.server import ConfiguredBlobs
 from littlehorse._values.notes.secrets import has_replaced_fields
 from littlehorse.client.asynchronous.follower import AsyncRunFollower
 from littlehorse.client.asynchronous.named_inputs import corrections
@@ -46,7 +47,7 @@ from littlehorse.client.asynchronous.run_end import read_at_end, read_result
 from littlehorse.client.asynchronous.sending import has_closed_handler, post_to_run, send_to_run
 from littlehorse.client.asynchronous.thrown_events import new_events
 from littlehorse.client.asynchronous.user_task import AsyncForms, AsyncUserTask
-from littlehorse.client.case_export.archive import export_case
+from littlehorse.client.case_export.archive import export_to_bytes
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import (
     ClientError,
@@ -514,8 +515,10 @@ class AsyncRun[R = Any]:
         """Returns the whole case as a ZIP archive, with a page `index.html` for auditors.
 
         It has the history, documents, answers and signatures that you may read, and says which parts it lacks.
+        Raises InvalidRequest if its files have more than 256 MiB: `lh runs export` and the HTTP API stream any case.
         """
-        return (await self._connection.fetch_with(partial(export_case, id=self.wf_run_id))).content
+        store = ConfiguredBlobs(self._connection.config)
+        return await self._connection.fetch_with(partial(export_to_bytes, id=self.wf_run_id, store=store))
 
     async def rescue(
         self,
