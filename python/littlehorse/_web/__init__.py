@@ -10,6 +10,7 @@ It is a gRPC client that calls with the token of each user, so only the server c
 | `http_listener` | connections and their limits |
 | `application`, `guard`, `request_checks` | the routes, and what every request passes first |
 | `dashboard_routes`, `server_access` | the ways to the dashboard, and from the API to the server |
+| `transfers` | the streams of uploads and downloads |
 | `dashboard/`, `api/` | the pages, and the HTTP API |
 | `logins/` | sessions, and the login at the provider |
 """

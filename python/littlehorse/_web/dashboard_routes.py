@@ -4,20 +4,27 @@ from __future__ import annotations
 
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
+from typing import TYPE_CHECKING
 from urllib.parse import parse_qs
 
+from google.protobuf.empty_pb2 import Empty
 from starlette.requests import Request
-from starlette.responses import RedirectResponse, Response
+from starlette.responses import JSONResponse, RedirectResponse, Response
 from starlette.types import Receive, Scope, Send
 
+from littlehorse._connection.reads import PERMISSION_DENIED
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._web import request_checks
 from littlehorse._web.dashboard.files import Files
 from littlehorse._web.dashboard.pages import DashboardApi, Viewer
 from littlehorse._web.dashboard.response import RequestError
 from littlehorse._web.dashboard.server_channel import ServerChannel
-from littlehorse._web.guard import to_asgi
+from littlehorse._web.guard import UPLOAD_PATH, to_asgi
 from littlehorse._web.logins.routes import LoginRoutes
 from littlehorse._web.settings.process import WebSettings
+
+if TYPE_CHECKING:
+    from littlehorse._web.dashboard.downloads import Offer
 
 VIEWS = "/api/view/"
 DOWNLOADS = "/api/download/"
@@ -48,7 +55,9 @@ class DashboardRoutes:
         """Serves one request."""
         request, path = Request(scope, receive), scope["path"]
         run_in_thread = asyncio.get_running_loop().run_in_executor
-        if request.method == "POST":
+        if request.method == "POST" and path == UPLOAD_PATH:
+            response = await self._upload(request)
+        elif request.method == "POST":
             request_checks.check_write(request.headers, self._public_url)
             response = await run_in_thread(self._threads, self._write, request, path, await request.body())
         elif request.method not in ("GET", "HEAD"):
@@ -68,6 +77,16 @@ class DashboardRoutes:
         """Lets the threads end."""
         self._threads.shutdown(wait=False, cancel_futures=True)
 
+    async def _upload(self, request: Request) -> Response:
+        from littlehorse._web.transfers import store_body  # slow to import
+
+        request_checks.check_write(request.headers, self._public_url, request_checks.BINARY)
+        run_in_thread = asyncio.get_running_loop().run_in_executor
+        viewer = await run_in_thread(self._threads, self._viewer, request, _fields(request))
+        # A viewer may be anonymous, or have a token that has expired. One without rights in the tenant is known too.
+        await run_in_thread(self._threads, viewer.client.find, RPC.Whoami, Empty(), PERMISSION_DENIED)
+        return JSONResponse({"content": await store_body(request, viewer.client.blobs())})
+
     def _read(self, request: Request, path: str) -> Response:
         if path == LOGIN:
             return self._logins.describe(request)
@@ -76,7 +95,7 @@ class DashboardRoutes:
         if path == PROGRESS:
             return to_asgi(self._pages.progress(viewer, query))
         if path.startswith(DOWNLOADS):
-            return to_asgi(self._pages.download(viewer, path.removeprefix(DOWNLOADS), query))
+            return _download(self._pages.download(viewer, path.removeprefix(DOWNLOADS), query), viewer, request)
         return to_asgi(self._pages.view(viewer, path.removeprefix(VIEWS), query, request.headers.get("If-None-Match")))
 
     def _write(self, request: Request, path: str, body: bytes) -> Response:
@@ -99,6 +118,17 @@ class DashboardRoutes:
         if others:
             raise RequestError(400, "bad query", "The parameter tenant is given twice.")
         return self._logins.viewer(request).in_tenant(tenant)
+
+
+def _download(offered: Offer, viewer: Viewer, request: Request) -> Response:
+    from littlehorse._web.transfers import Download, file_response  # slow to import
+    from littlehorse.client.case_export.archive import MEDIA_TYPE, CaseArchive
+
+    if isinstance(offered, CaseArchive):
+        return Download(offered.chunks(), MEDIA_TYPE, offered.headers)
+    if isinstance(offered, tuple):
+        return file_response(offered.file, offered.run, viewer.client.blobs(), request.headers)
+    return to_asgi(offered)
 
 
 def _fields(request: Request) -> dict[str, list[str]]:

@@ -18,6 +18,7 @@ from starlette.responses import RedirectResponse, Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from littlehorse._process.loggers import logger_of
+from littlehorse._values.files.upload import FILE_BYTES_MAX, TOO_LARGE
 from littlehorse._web import http_listener, request_checks
 from littlehorse._web.dashboard import response as dashboard
 from littlehorse._web.dashboard.response import RequestError, as_json, error_response, server_error_response
@@ -27,8 +28,8 @@ logger = logger_of(__name__)
 
 API_PATH = "/v1"
 BODY_BYTES_MAX = 1 << 20
-# The answer to a user task, and the dashboard's forms for starts and events, may have files in base64 (06/E-5740).
-ANSWER_BYTES_MAX = 3 << 20
+# A request with the values of a run may be as large as such a value (06/E-5744).
+VALUES_BYTES_MAX = 3 << 20
 _PATHS_WITH_FILES = (
     "/api/form/CompleteUserTaskRun",
     "/api/form/SaveUserTaskRunProgress",
@@ -37,8 +38,15 @@ _PATHS_WITH_FILES = (
     "/api/form/ChangeSchedule",
     "/api/form/PutExternalEvent",
     "/api/form/PutCorrelatedEvent",
+    "/api/form/SetVariable",
+    "/api/form/RerunWfRun",
+    "/api/form/switch",
 )
-_API_ANSWER_PATH = re.compile(rf"{API_PATH}/user-tasks/[^/]+/[^/]+/(?:save|complete)")
+_API_PATH_WITH_VALUES = re.compile(
+    rf"{API_PATH}/(?:user-tasks/[^/]+/[^/]+/(?:save|complete)|workflows/[^/]+/.+|runs/[^/]+/events/.+|events/.+|schedules/.+)"
+)
+UPLOAD_PATH = "/api/upload"
+_API_UPLOAD_PATH = f"{API_PATH}/files"
 # The time that a client has to send each MiB of a body. A connection of about 400 kbit/s is fast enough.
 BODY_SECONDS = 20.0
 # The maximum total size of the bodies of all requests in progress. Once parsed, they take several times as much memory.
@@ -129,6 +137,9 @@ class Guard:
         # exempt from this check: they are the same for all users, and the page must load to report an outage.
         if scope["path"].startswith(("/api/", API_PATH, "/login")):
             await self._server.require_authenticating_server()
+        if scope["method"] == "POST" and scope["path"] in (UPLOAD_PATH, _API_UPLOAD_PATH):
+            await self._serve_upload(scope, headers, receive, send)
+            return
         bytes_max = await self._body_bytes_max(scope, headers)
         reserved = self._reserve(headers, bytes_max)
         seconds = BODY_SECONDS * max(1, reserved / BODY_BYTES_MAX)
@@ -144,6 +155,13 @@ class Guard:
             await (self._serve_wait if is_wait else self._routes)(scope, receive_body, send)
         finally:
             self._body_bytes -= reserved
+
+    async def _serve_upload(self, scope: Scope, headers: Headers, receive: Receive, send: Send) -> None:
+        """Serves a request whose route reads the body as a stream, after it has identified the caller."""
+        if _is_for_api(scope):
+            await self._server.require_known_caller(Request(scope))
+        _check_file_size(int(headers.get("content-length", 0)))
+        await self._routes(scope, _PacedBody(receive), send)
 
     async def _serve_wait(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serves a request whose response may be held. Raises RequestError, before any effect, if there is no room."""
@@ -163,14 +181,14 @@ class Guard:
             self._waits -= 1
 
     async def _body_bytes_max(self, scope: Scope, headers: Headers) -> int:
-        """Returns the maximum size of the body. Raises RequestError for a large answer from an unknown caller."""
+        """Returns the maximum size of the body. Raises RequestError for large values from an unknown caller."""
         if scope["path"] in _PATHS_WITH_FILES:
-            return ANSWER_BYTES_MAX
+            return VALUES_BYTES_MAX
         may_be_large = "transfer-encoding" in headers or int(headers.get("content-length", 0)) > BODY_BYTES_MAX
-        if not (may_be_large and _API_ANSWER_PATH.fullmatch(scope["path"])):
+        if not (may_be_large and _API_PATH_WITH_VALUES.fullmatch(scope["path"])):
             return BODY_BYTES_MAX
         await self._server.require_known_caller(Request(scope))
-        return ANSWER_BYTES_MAX
+        return VALUES_BYTES_MAX
 
     def _reserve(self, headers: Headers, bytes_max: int) -> int:
         """Reserves memory for the body; returns its bytes. Raises RequestError."""
@@ -182,6 +200,28 @@ class Guard:
             raise RequestError(503, "busy", _BUSY)
         self._body_bytes += length
         return length
+
+
+class _PacedBody:
+    """Receives an upload, of which each MiB has `BODY_SECONDS`. The time that the server takes does not count."""
+
+    def __init__(self, receive: Receive) -> None:
+        self._receive = receive
+        self._bytes = 0
+        self._waited_seconds = 0.0
+
+    async def __call__(self) -> Message:
+        began = time.monotonic()
+        try:
+            async with asyncio.timeout(BODY_SECONDS - self._waited_seconds):
+                message = await self._receive()
+        except TimeoutError as error:
+            raise RequestError(408, "too slow", f"A MiB of the file took over {BODY_SECONDS:.0f} seconds.") from error
+        before, self._bytes = self._bytes, self._bytes + len(message.get("body", b""))
+        _check_file_size(self._bytes)
+        is_next_part = self._bytes // BODY_BYTES_MAX > before // BODY_BYTES_MAX
+        self._waited_seconds = 0.0 if is_next_part else self._waited_seconds + time.monotonic() - began
+        return message
 
 
 async def _read_body(receive: Receive, bytes_max: int, seconds: float) -> bytes:
@@ -205,7 +245,15 @@ def _is_for_api(scope: Scope) -> bool:
 
 def _check_size(length: int, bytes_max: int) -> None:
     if length > bytes_max:
-        raise RequestError(413, "too large", f"The body of a request may have at most {bytes_max >> 20} MiB.")
+        problem = f"The body of a request may have at most {bytes_max >> 20} MiB."
+        if bytes_max == VALUES_BYTES_MAX:
+            problem += f" Upload a larger file to {_API_UPLOAD_PATH}, and pass it as a File."
+        raise RequestError(413, "too large", problem)
+
+
+def _check_file_size(length: int) -> None:
+    if length > FILE_BYTES_MAX:
+        raise RequestError(413, "too large", f"{TOO_LARGE}.")
 
 
 @lru_cache(maxsize=1)

@@ -39,6 +39,8 @@ WAITERS_MAX = 8192
 # Files that the process needs for other things than its clients.
 OTHER_FILES = 256
 ADMIT_WAITER = "admit_waiter"
+# The transfer of a file calls this member of the state after each chunk, so that idle connections are evicted first.
+NOTE_PROGRESS = "note_progress"
 # Two TLS records. With asyncio's 256 KiB, the buffers of a connection grow to three times that.
 TLS_READ_BYTES = 32 << 10
 # For the TLS handshake, and for the head of a request.
@@ -91,7 +93,7 @@ class _Connection(H11Protocol):
     def __init__(
         self, config: Config, state: ServerState, accepted: socket.socket, admit: Callable[[_Connection], bool]
     ) -> None:
-        super().__init__(config, state, {ADMIT_WAITER: lambda: admit(self)})
+        super().__init__(config, state, {ADMIT_WAITER: lambda: admit(self), NOTE_PROGRESS: self._note_progress})
         self.accepted = accepted
         self.idle_since = time.monotonic()
         self.has_ended = asyncio.Event()
@@ -132,6 +134,9 @@ class _Connection(H11Protocol):
 
     def send_400_response(self, msg: str) -> None:
         self._refuse(_INVALID)
+
+    def _note_progress(self) -> None:
+        self.idle_since = max(self.idle_since, time.monotonic())
 
     def _refuse(self, response: bytes | None) -> None:
         if self.cycle is not None:

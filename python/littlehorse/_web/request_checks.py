@@ -16,6 +16,7 @@ from littlehorse._web.dashboard.response import RequestError
 
 # Pages of another origin can only send this header after a CORS preflight request, which is never granted.
 OWN_HEADER = "X-Littlehorse-Dashboard"
+BINARY = "application/octet-stream"
 _NAMES = ("localhost", "127.0.0.1", "[::1]")
 # The parts of a path that some proxy resolves, merges, takes for the end of the path, or decodes a second time. No id
 # or name contains them.
@@ -96,7 +97,7 @@ def check_read(headers: Headers) -> None:
         raise RequestError(403, "other origin", "Only pages of this dashboard may send requests.")
 
 
-def check_write(headers: Headers, public_url: str | None) -> None:
+def check_write(headers: Headers, public_url: str | None, media_type: str = "application/json") -> None:
     """Rejects changes that our own page did not send. A proxy may have replaced the host of `public_url`."""
     origin = headers.get("Origin", "")
     host = headers.get("Host")
@@ -104,8 +105,8 @@ def check_write(headers: Headers, public_url: str | None) -> None:
         raise RequestError(403, "other origin", "The dashboard accepts changes only from its own pages.")
     if headers.get(OWN_HEADER) is None:
         raise RequestError(403, "missing header", f"Changes need the header {OWN_HEADER}.")
-    if headers.get("Content-Type", "").partition(";")[0].strip().lower() != "application/json":
-        raise RequestError(415, "not json", "Changes must be sent as application/json.")
+    if headers.get("Content-Type", "").partition(";")[0].strip().lower() != media_type:
+        raise RequestError(415, "not json", f"Changes must be sent as {media_type}.")
     if "Content-Length" not in headers:
         raise RequestError(411, "no length", "Changes need a Content-Length.")
 

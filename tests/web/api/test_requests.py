@@ -12,7 +12,7 @@ MANY = b",".join(b'"%d":0' % number for number in range(90_000))
 BODIES = {
     "deep": (b'{"data":' + b"[" * 400_000 + b"]" * 400_000 + b"}", 400, "nested"),
     "just too deep": (b'{"data":' * 65 + b"1" + b"}" * 65, 400, "nested more than 64"),
-    "large": (b" " * (2**20 + 1), 413, "1 MiB"),
+    "large": (b" " * (3 * 2**20 + 1), 413, "3 MiB. Upload a larger file"),
     "name twice among many": (b'{"data":{' + MANY + b',"89999":1}}', 400, "'89999' twice"),
     "NaN": (b'{"data":{"a":NaN}}', 400, "no NaN"),
     "infinite": (b'{"data":{"a":1e999}}', 400, "too large"),

@@ -7,6 +7,7 @@ See docs/connect/http-api.md.
 | `application.py` | routes requests to operations, and turns errors into problems |
 | `operation.py` | what an operation declares, and the parsed request that its handler gets |
 | `starts.py`, `runs.py`, `events.py`, `user_tasks.py`, `people.py`, `schedules.py` and others | the operations |
+| `files.py` | uploads and downloads |
 | `signatures.py`, `cases.py` | the operations for auditors: exports and legal holds |
 | `openapi.py`, `response_schemas.py` | the document, from the same declarations |
 | `interfaces.py` | the types of a workflow or an event, and their cache |

@@ -17,6 +17,7 @@ from littlehorse._values.converter import ValueMismatch
 from littlehorse._web.api import (
     cases,
     events,
+    files,
     lists,
     openapi,
     people,
@@ -47,6 +48,7 @@ OPERATIONS: list[Operation] = [
     *user_tasks.OPERATIONS,
     *people.OPERATIONS,
     *signatures.OPERATIONS,
+    *files.OPERATIONS,
     *cases.OPERATIONS,
     *schedules.OPERATIONS,
     *deliveries.OPERATIONS,
@@ -89,12 +91,16 @@ class _Resource:
         self._services = services
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        request = Request(scope, receive)
         try:
-            response = await self._respond(Request(scope, receive))
+            response = await self._respond(request)
         except ClientDisconnect:
             return
         except Exception as error:
             response = _problem(error, scope).response()
+            # The rest of a refused upload may never come, so the next request would be read as its body.
+            if response.status_code == 408 or "expect" in request.headers:
+                response.headers["Connection"] = "close"
         await response(scope, receive, send)
 
     async def _respond(self, request: Request) -> Response:
@@ -106,7 +112,8 @@ class _Resource:
         if request.headers.get("content-encoding", "").lower() not in ("", "identity"):
             raise Problem(415, "Send the body uncompressed, without Content-Encoding", {"Accept-Encoding": "identity"})
         credentials = () if operation.is_signed else await self._services.server.credentials(request)
-        return await operation.handle(Call(operation, request, await request.body(), self._services, credentials))
+        body = b"" if operation.takes_stream else await request.body()
+        return await operation.handle(Call(operation, request, body, self._services, credentials))
 
     def _refuse_other_sites(self, request: Request) -> None:
         """Browsers name the page that sends a request, and a server on this machine may need no token."""
@@ -128,7 +135,7 @@ def _problem(error: Exception, scope: Scope) -> Problem:
     if isinstance(error, ClientError):
         return problem_of(error)
     if isinstance(error, RequestError):
-        return Problem(error.status, str(error))
+        return Problem(error.status, str(error), {"Retry-After": "1"} if error.status == 503 else None)
     if isinstance(error, ValueMismatch):
         pointer = "".join("/" + name.replace("~", "~0").replace("/", "~1") for name in error.path)
         return Problem(422, f"{'.'.join(error.path) or 'The body'} {error.reason}", pointer=pointer)

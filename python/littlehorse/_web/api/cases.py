@@ -12,6 +12,7 @@ from littlehorse._values.converter.json_schema import Schema, or_null, record_sc
 from littlehorse._web.api import response_schemas as schemas
 from littlehorse._web.api.operation import Call, Operation
 from littlehorse._web.api.responses import json_response
+from littlehorse._web.transfers import Download
 from littlehorse.client.case_export.archive import MEDIA_TYPE, export_case
 from littlehorse.client.holds import hold_json
 
@@ -33,8 +34,9 @@ async def _list(call: Call) -> Response:
 
 
 async def _export(call: Call) -> Response:
-    archive = await call.connection.fetch_with(partial(export_case, id=await call.run_id()))
-    return Response(archive.content, headers=archive.headers, media_type=MEDIA_TYPE)
+    id, store = await call.run_id(), call.connection.blobs()
+    archive = await call.connection.fetch_with(partial(export_case, id=id, store=store))
+    return Download(archive.chunks(), MEDIA_TYPE, archive.headers)
 
 
 _REASON: Schema = {"type": "string", "minLength": 1, "maxLength": 250}

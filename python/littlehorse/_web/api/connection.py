@@ -11,6 +11,8 @@ from starlette.requests import Request
 
 from littlehorse._connection.admin.client import rpc_on
 from littlehorse._connection.rpc import Rpc
+from littlehorse._values.files.server import ServerBlobs
+from littlehorse._web.dashboard.server_channel import ServerChannel
 from littlehorse.client.connection import CALL_SECONDS, AsyncConnection
 from littlehorse.client.direct import PATHS, AsyncDirectChannel
 from littlehorse.client.waiting import ServerWaits
@@ -31,6 +33,10 @@ class Access(Protocol):
     @property
     def waits(self) -> ServerWaits:
         """Decides whether a request may wait for a run in the server."""
+
+    @property
+    def shared(self) -> ServerChannel:
+        """The channel for calls from threads."""
 
     def channel(self) -> grpc.aio.Channel:
         """Returns the channel to the server."""
@@ -81,6 +87,10 @@ class CallerConnection(AsyncConnection):
     def rpcs(self) -> LittleHorseAsyncStub:
         """All RPCs."""
         return cast("LittleHorseAsyncStub", _Rpcs(self._server, self.metadata))
+
+    def blobs(self) -> ServerBlobs:
+        """Returns the blobs that the caller may use."""
+        return ServerBlobs(lambda rpc: rpc_on(self._server.shared.connect().channel, rpc), metadata=self.metadata)
 
     def with_metadata(self, metadata: Metadata) -> CallerConnection:
         """Returns a connection whose calls have further metadata."""

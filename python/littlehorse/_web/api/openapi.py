@@ -9,7 +9,8 @@ from typing import Any
 
 from starlette.responses import Response
 
-from littlehorse._values.converter.json_schema import ALIASES, BOUNDS, FORMAT_BOUNDS, PATTERNS, Schema
+from littlehorse._values.converter.json_schema import ALIASES, BOUNDS, FORMAT_BOUNDS, PATTERNS, STREAMED, Schema
+from littlehorse._values.files.name import PATTERN
 from littlehorse._web.api import response_schemas as schemas
 from littlehorse._web.api.interfaces import WorkflowInterface
 from littlehorse._web.api.operation import (
@@ -21,6 +22,7 @@ from littlehorse._web.api.operation import (
     Operation,
 )
 from littlehorse._web.api.responses import JSON, PROBLEM, json_response, problem_of
+from littlehorse._web.request_checks import BINARY
 from littlehorse.client.catalog.catalog import Catalog
 from littlehorse.client.errors import NotAllowed
 
@@ -32,11 +34,11 @@ PROBLEMS = {
     400: "The path, a parameter or a header is invalid, or the body is not JSON",
     401: "The token or the signature is missing or invalid",
     403: "The caller lacks a right, or the request comes from a page of another site",
-    404: "There is no such workflow, run, event, user task, schedule or webhook",
+    404: "There is no such workflow, run, event, user task, file, schedule or webhook",
     408: "The request arrived too slowly",
     409: "The state of the run or the task, or a limit, does not allow it",
     413: "The body, or what it would make of the run, is too large",
-    415: "The body does not have the type application/json, or is compressed",
+    415: "The body does not have the declared type, or is compressed",
     421: "The web process does not answer to this host name",
     422: "The values in the body are invalid, or their key was used with other values",
     429: "A quota is used up, or the server is overloaded: repeat the request after Retry-After",
@@ -58,6 +60,16 @@ _RUN_IN_PATH = {
     "type": "string",
     "pattern": f"^({PATTERNS['run-id']}|key(64)?:[A-Za-z0-9_-]+)$",
     "description": "The id of a run, or for the latest run of a key, `key:` and the key or `key64:` and its base64url",
+}
+_SHA256_IN_PATH = {
+    "type": "string",
+    "pattern": "^[0-9a-f]{64}$",
+    "description": "The digest of the content, which follows `lhblob:` in an uploaded file",
+}
+_FILE_CONTENT: Schema = {
+    "type": "string",
+    "pattern": f"^({PATTERNS['byte']}|{PATTERN.pattern})$",
+    "description": "Base64, or for an uploaded file `lhblob:SHA256:SIZE:KEY`, as `POST /files` returns it",
 }
 _HEADERS = {
     TENANT_HEADER: {"type": "string", "pattern": f"^{TENANT_PATTERN}$"},
@@ -140,6 +152,8 @@ class _Document:
             entry["tags"] = [workflow]
         if operation.is_signed:
             entry["security"] = []
+        if operation.takes_stream:
+            entry["requestBody"] = {"content": {BINARY: {"schema": {"type": "string", "format": "binary"}}}}
         if operation.body is not None:
             content = {JSON: {"schema": self._hoisted(operation.body, workflow)}}
             entry["requestBody"] = {"required": bool(operation.body.get("required")), "content": content}
@@ -151,7 +165,9 @@ class _Document:
         `prefix` begins the names of these components. If it ends with `.result`, the schema is that of a response.
         """
         hoisted: Schema = {}
-        if not prefix.endswith(".result"):
+        if schema.get(STREAMED):
+            schema = _FILE_CONTENT
+        elif not prefix.endswith(".result"):
             schema = _with_own_keywords(schema)
         elif schema.get("format") in _RESULT_TEXTS:
             schema = _RESULT_TEXTS[schema["format"]]
@@ -198,7 +214,7 @@ def _with_own_keywords(schema: Schema) -> Schema:
 
 def parameters_of(operation: Operation, path: str) -> list[dict[str, Any]]:
     """Returns the parameters of an operation at a path, as OpenAPI describes them."""
-    special = {"run": _RUN_IN_PATH, "schedule": _KEY_IN_PATH}
+    special = {"run": _RUN_IN_PATH, "schedule": _KEY_IN_PATH, "sha256": _SHA256_IN_PATH}
     in_path = {name: special.get(name, _NAME_IN_PATH) for name in re.findall(r"\{(\w{1,20})\}", path)}
     headers = [] if operation.is_signed else [TENANT_HEADER]
     headers += [KEY_HEADER] * operation.has_key + ["traceparent"] * (operation.name == "start")

@@ -102,6 +102,8 @@ class Operation:
     """Description and schema for each status of success."""
     query: Mapping[str, Schema] = field(default_factory=dict)
     body: Schema | None = None
+    takes_stream: bool = False
+    """Whether the body is a file, which the handler reads from the request."""
     has_key: bool = False
     """Whether it reads `Idempotency-Key`."""
     is_signed: bool = False
@@ -220,6 +222,11 @@ class Call:
         found = ((name, ",".join(headers.getlist(name))) for name in ("traceparent", "tracestate"))
         return tuple((name, text) for name, text in found if _is_trace_header(text))
 
+    @property
+    def media_type(self) -> str:
+        """The type of the body, without its parameters."""
+        return self.request.headers.get("content-type", "").partition(";")[0].strip().lower()
+
     def url_of(self, path: str) -> str:
         """Returns the public address of a path of the API."""
         return f"{self.services.server.base_url(self.request)}v1{path}"
@@ -229,7 +236,7 @@ class Call:
         if not self.body:
             return convert({})
         # Pages of other sites cannot send this type without a permission, which they never get.
-        if self.request.headers.get("content-type", "").partition(";")[0].strip().lower() != JSON:
+        if self.media_type != JSON:
             raise Problem(415, f"Send the body with the header Content-Type: {JSON}")
         return await process(self.body, lambda: convert(parse_json(self.body)))
 

@@ -11,8 +11,11 @@ from starlette.responses import Response
 from littlehorse._connection.admin.admin_pb2 import ChangeInboxTaskRequest, InboxTask, SearchInboxRequest
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations.forms import change_in_inbox, merged_results
+from littlehorse._text.json_numbers import read_stored_json
 from littlehorse._text.run_ids import run_name
 from littlehorse._values.converter.json_schema import Schema, or_null, record_schema
+from littlehorse._values.files.descriptions import without_blob_names
+from littlehorse._values.files.name import PREFIX
 from littlehorse._web.api import response_schemas as schemas
 from littlehorse._web.api.bodies import process
 from littlehorse._web.api.operation import Call, Operation
@@ -39,11 +42,17 @@ def _describe(found: InboxTask) -> dict[str, Any]:
         "run": run_name(found.task.id.wf_run_id),
         "workflow": found.wf_spec_name,
         "opened_ms": found.task.scheduled_time.ToMilliseconds(),
-        "title": {each.name: to_json(each.value) for each in found.title_values},
+        "title": {each.name: _title_json(each.value) for each in found.title_values},
     }
     if found.HasField("deadline"):
         described["deadline"] = time_text(Timestamp(seconds=found.deadline.due_ms // 1000))
     return described | ({"deputy": found.deputy} if found.deputy else {})
+
+
+def _title_json(value: VariableValue) -> object:
+    if PREFIX in (text := value.json_obj or value.json_arr):
+        return read_stored_json(without_blob_names(text))
+    return to_json(value)
 
 
 async def _search(call: Call) -> Response:

@@ -10,7 +10,8 @@ from littlehorse._connection.admin.run_query_pb2 import RunSummary
 from littlehorse._runs.fallback.titles import text_in_title
 from littlehorse._runs.search.declared import DeclaredValue, declared_values
 from littlehorse._runs.story.program import Program
-from littlehorse._web.dashboard.json_view import LIST_TEXT_MAX, to_json_value, truncate, value_text
+from littlehorse._values.files.descriptions import without_blob_names
+from littlehorse._web.dashboard.json_view import LIST_TEXT_MAX, exact_text, to_json_value, truncate
 from littlehorse.model import Variable, VariableValue, WfSpec
 
 _OMISSION_END = " bytes was left out.]"
@@ -74,7 +75,7 @@ def _cell(value: VariableValue, column: DeclaredValue, text_max: int) -> dict[st
 
 def _field_cell(value: VariableValue, keys: Sequence[str], text_max: int) -> dict[str, object]:
     try:
-        content = json.loads(value_text(value), parse_int=str, parse_float=str)
+        content = json.loads(without_blob_names(exact_text(value)), parse_int=str, parse_float=str)
     except ValueError, RecursionError:  # the server does not validate the JSON of a builder's variable
         content = None
     leaves = _leaves(content, keys)

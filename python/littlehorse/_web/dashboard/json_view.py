@@ -11,7 +11,10 @@ from typing import Any
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from littlehorse._runs.files import files_in_value
 from littlehorse._text.run_ids import run_name
+from littlehorse._values.files.descriptions import with_described_files, without_blob_names
+from littlehorse._values.files.name import PREFIX, BlobName
 from littlehorse.model import VariableValue, WfRunId, WfSpecId
 
 # In characters. Lists show the beginning of a text, details as much as a person can read.
@@ -39,6 +42,11 @@ def version(id: WfSpecId) -> str:
 
 
 def value_text(value: VariableValue) -> str:
+    """Like `exact_text`, but an uploaded file appears by its name and its size."""
+    return with_described_files(exact_text(value))
+
+
+def exact_text(value: VariableValue) -> str:
     """Formats a value as text. Composite values become JSON on several lines."""
     content = _content(value)
     if isinstance(content, str):
@@ -51,13 +59,11 @@ def to_json_value(value: Any, most: int = DETAIL_TEXT_MAX) -> Any:
     if value is None or isinstance(value, bool | int):
         return value
     if isinstance(value, str):
-        return truncate(value, most)
+        return truncate(without_blob_names(value), most)
     if isinstance(value, Timestamp):
         return to_milliseconds(value)
     if isinstance(value, VariableValue):
-        text = value_text(value)
-        shown = {"type": value.WhichOneof("value") or "null", "text": truncate(text, most)}
-        return shown if len(text) <= most else shown | {"isCut": True}
+        return _shown(value, most)
     if isinstance(value, WfRunId):
         return run_name(value)
     if isinstance(value, WfSpecId):
@@ -66,6 +72,17 @@ def to_json_value(value: Any, most: int = DETAIL_TEXT_MAX) -> Any:
         return [to_json_value(part, most) for part in value]
     fields = {field.name: to_json_value(getattr(value, field.name), most) for field in dataclasses.fields(value)}
     return {"is": type(value).__name__} | fields
+
+
+def _shown(value: VariableValue, most: int) -> dict[str, object]:
+    """Returns a value for the page, which begins no correction with a text that `isCut`."""
+    exact = exact_text(value)
+    text = truncate(with_described_files(exact), most)
+    shown: dict[str, object] = {"type": value.WhichOneof("value") or "null", "text": text}
+    if PREFIX in exact and most >= DETAIL_TEXT_MAX:
+        uploaded = (file for file in files_in_value("", value) if isinstance(file.content, BlobName))
+        shown["files"] = [{"name": file.name, "text": file.name, "sha256": file.sha256} for file in uploaded]
+    return shown if text == exact else shown | {"isCut": True}
 
 
 def _content(value: VariableValue) -> Any:

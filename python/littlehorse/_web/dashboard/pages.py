@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import itertools
 import re
+from typing import TYPE_CHECKING
 
 from littlehorse._web.dashboard.query import Query
 from littlehorse._web.dashboard.repeated_writes import RepeatedWrites
 from littlehorse._web.dashboard.response import RequestError, Response, as_json
 from littlehorse._web.dashboard.response_cache import ExpiringCache, ResponseCache
 from littlehorse._web.dashboard.server_client import ServerClient
+
+if TYPE_CHECKING:
+    from littlehorse._web.dashboard.downloads import Offer
 
 # Maximum number of tenants per user. The least recently used one is discarded first.
 _TENANTS_CACHED = 50
@@ -63,7 +67,7 @@ class DashboardApi:
 
         return Response(200, "application/json", as_json(fetch_progress(viewer.client, Query(fields))))
 
-    def download(self, viewer: Viewer, name: str, fields: dict[str, list[str]]) -> Response:
+    def download(self, viewer: Viewer, name: str, fields: dict[str, list[str]]) -> Offer:
         """Returns a file for download."""
         from littlehorse._web.dashboard.downloads import DOWNLOADS
 

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Iterator
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import grpc
 
-from littlehorse._connection.admin.client import is_admin_rpc
+from littlehorse._connection.admin.client import is_admin_rpc, rpc_on
 from littlehorse._connection.event_ids import OPEN_RUN, event_metadata
 from littlehorse._connection.reads import find
 from littlehorse._connection.rpc import Limited, Page, Rpc
@@ -15,6 +15,7 @@ from littlehorse._connection.rpc_table import RPC
 from littlehorse._connection.version_key import VersionKey
 from littlehorse._runs.story.program import Program
 from littlehorse._runs.story.run_data import fetch_program
+from littlehorse._values.files.server import ServerBlobs
 from littlehorse._web.dashboard.columns import in_declared_order
 from littlehorse._web.dashboard.json_view import to_milliseconds
 from littlehorse._web.dashboard.response import RequestError
@@ -65,6 +66,20 @@ _RUN_EXAMPLES_CACHED = 5000
 _RUN_EXAMPLES_SECONDS = 600.0
 # The tenant of calls that name none (08/T-1).
 DEFAULT_TENANT = "default"
+
+
+class _UserMethod:
+    """An RPC with the present token of a user, which may be renewed during a long transfer."""
+
+    def __init__(self, method: Any, metadata: tuple[tuple[str, str], ...]) -> None:
+        self._method, self._metadata = method, metadata
+
+    def __call__(self, request: object, timeout: float) -> object:
+        return self._method(request, timeout=timeout, metadata=self._metadata)
+
+    def future(self, request: object, timeout: float) -> object:
+        """Begins a call."""
+        return self._method.future(request, timeout=timeout, metadata=self._metadata)
 
 
 class ServerClient:
@@ -140,6 +155,10 @@ class ServerClient:
     def call_admin[Request, Response](self, rpc: Rpc[Request, Response], request: Request) -> Response:
         """Calls an administrative RPC; returns its response. Raises grpc.RpcError."""
         return self._channel.connect().admin.call(rpc, request, CALL_SECONDS, self._metadata())
+
+    def blobs(self) -> ServerBlobs:
+        """Returns the blobs that the user may use."""
+        return ServerBlobs(lambda rpc: _UserMethod(rpc_on(self._channel.connect().channel, rpc), self._metadata()))
 
     def find[Request, Response](
         self, rpc: Rpc[Request, Response], request: Request, *others: grpc.StatusCode

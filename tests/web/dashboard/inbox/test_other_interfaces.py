@@ -74,8 +74,9 @@ def test_only_the_answers_of_a_known_caller_may_be_large(company: Company, ann: 
     task = open_form(company.client.start(submit, "R-5", ann.group), ann.group)
     path, body = f"/user-tasks/{task.id}", json.dumps({"answers": {"invoice": encoded(LARGEST)}}).encode()
     assert ann.http("POST", f"{path}/save", content=iter([body])).status_code == 204
-    assert "at most 3 MiB" in ann.http("POST", f"{path}/save", content=body * 2).text
-    for other in (f"{path}/comment", "/workflows/submit/runs", "/webhooks/complete"):
+    for other in (f"{path}/save", "/workflows/submit/runs", "/runs/any/events/paid", "/events/paid"):
+        assert "at most 3 MiB" in ann.http("POST", other, content=body * 2).text
+    for other in (f"{path}/comment", "/runs/any/cancel", "/webhooks/complete"):
         assert "at most 1 MiB" in ann.http("POST", other, content=body).text
     # A body of this size would get 413 if the server did not check the caller first.
     body *= 2

@@ -13,7 +13,7 @@ from google.protobuf.message import Message
 from littlehorse._runs.story import fetch_run_data
 from littlehorse._text.csv_table import BYTE_ORDER_MARK, Cell, csv_table
 from littlehorse._text.run_ids import run_name
-from littlehorse._web.dashboard.downloads.form_file import download_form_file
+from littlehorse._web.dashboard.downloads.form_file import OfferedFile, download_form_file
 from littlehorse._web.dashboard.downloads.run_file import download_run_file
 from littlehorse._web.dashboard.downloads.run_table import create_run_table
 from littlehorse._web.dashboard.downloads.signatures import selection_of, signature_pages
@@ -21,9 +21,12 @@ from littlehorse._web.dashboard.query import Query
 from littlehorse._web.dashboard.response import Response
 from littlehorse._web.dashboard.run_pages import run_counts
 from littlehorse._web.dashboard.server_client import ServerClient
-from littlehorse.client.case_export.archive import MEDIA_TYPE, export_case
+from littlehorse.client.case_export.archive import CaseArchive, export_case
 from littlehorse.client.catalog.signature_export import csv_parts, json_parts
 from littlehorse.model import WfRunId
+
+type Offer = Response | OfferedFile | CaseArchive
+"""A complete response, or something whose content is streamed."""
 
 # Other characters may have a meaning in a shell, a file system or a header.
 _UNSAFE = re.compile(r"[^A-Za-z0-9_-]+")
@@ -55,10 +58,9 @@ def download_run(client: ServerClient, query: Query) -> Response:
     return _file(f"run-{_safe_name(data.run.id)}.json", json.dumps(content, ensure_ascii=False, indent=2))
 
 
-def download_case(client: ServerClient, query: Query) -> Response:
+def download_case(client: ServerClient, query: Query) -> CaseArchive:
     """Returns the archive of the case to which the run `id` belongs."""
-    archive = export_case(client.call, query.run_id())
-    return Response(200, MEDIA_TYPE, archive.content, archive.headers)
+    return export_case(client.call, query.run_id(), client.blobs())
 
 
 def download_numbers(client: ServerClient, _query: Query) -> Response:
@@ -112,7 +114,7 @@ def _file(name: str, text: str) -> Response:
     return Response(200, "text/plain; charset=utf-8", text.encode("utf-8", "replace"), headers)
 
 
-DOWNLOADS: dict[str, Callable[[ServerClient, Query], Response]] = {
+DOWNLOADS: dict[str, Callable[[ServerClient, Query], Offer]] = {
     "case": download_case,
     "form-file": download_form_file,
     "run": download_run,

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
 from littlehorse._text.json_numbers import write_json
 from littlehorse._values.converter.json_values import duration_of
+from littlehorse._values.files.name import BlobName
+from littlehorse._values.files.upload import FILE_BYTES_MAX
 from littlehorse._web.dashboard.forms.fields import ABSENT, FormField
-from littlehorse._web.dashboard.forms.files import describe_file, file_data, is_named_file
+from littlehorse._web.dashboard.forms.files import describe_file, file_data, inline_file_sizes, is_named_file
 from littlehorse._web.dashboard.forms.sources import Form
-from littlehorse._web.dashboard.json_view import value_text
+from littlehorse._web.dashboard.json_view import exact_text
 from littlehorse.client.catalog.files import FILES_BYTES_MAX
 from littlehorse.model import VariableValue
 
@@ -31,13 +33,21 @@ def describe_fields(
     form: Form, values: Mapping[str, VariableValue], *, has_files: bool = False
 ) -> list[dict[str, Any]]:
     """Returns the fields with these saved values. With `has_files`, bytes are files, whose content is left out."""
-    return [
-        _describe_with(
-            _with_files(field) if has_files else field,
-            form.content_of(name, values[name]) if name in values else ABSENT,
-        )
+    contents = {name: form.content_of(name, values[name]) for name in form.fields if name in values}
+    fields = [
+        _describe_with(_with_files(field) if has_files else field, contents.get(name, ABSENT))
         for name, field in form.fields.items()
     ]
+    if has_files and (streamed := list(_streamed_fields(fields))):
+        sizes = inline_file_sizes(form.fields, contents)
+        for field in streamed:
+            field["inline"]["saved"] = sizes
+    return fields
+
+
+def _streamed_fields(fields: list[dict[str, Any]]) -> Iterator[dict[str, Any]]:
+    for field in fields:
+        yield from [field] if "inline" in field else _streamed_fields(field.get("parts", []))
 
 
 def _with_files(field: FormField) -> FormField:
@@ -72,7 +82,8 @@ def _describe(field: FormField) -> dict[str, Any]:
             described |= {"type": "JSON", "default": {"type": "JSON", "text": write_json(field.default)}}
             return described
     if field.type == "FILE":
-        described["bytesMax"] = FILES_BYTES_MAX
+        described["bytesMax"] = FILE_BYTES_MAX if field.is_streamed else FILES_BYTES_MAX
+        described |= {"inline": {"bytesMax": FILES_BYTES_MAX, "saved": {}}} if field.is_streamed else {}
     if field.needs_items and not field.is_nullable:
         described["needsItems"] = True
     if is_named_file(field) and any(part.type == "FILE" for part in field.parts or ()):
@@ -90,8 +101,9 @@ def _shown(field: FormField, content: Any) -> dict[str, Any] | None:
         return None
     if content is None:
         return {"type": "null", "text": ""}
-    if field.type == "FILE" and (data := file_data(content)):
-        return {"type": "FILE", "text": describe_file(data), "bytes": len(data)}
+    if field.type == "FILE" and (data := file_data(field, content)):
+        size = data.size if isinstance(data, BlobName) else len(data)
+        return {"type": "FILE", "text": describe_file(data), "bytes": size}
     if field.parts is None:
         return {"type": field.type, "text": text_of(field, content)}
     contents = field.split(content)
@@ -123,4 +135,4 @@ def _duration_text(text: str) -> str:
 
 def json_text(content: Any) -> str:
     """Returns JSON as the page shows it."""
-    return value_text(VariableValue(json_arr=write_json(content)))
+    return exact_text(VariableValue(json_arr=write_json(content)))

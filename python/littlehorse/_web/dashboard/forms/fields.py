@@ -14,6 +14,7 @@ from littlehorse._values.converter.json_schema import (
     FORMAT_BOUNDS,
     INTEGER,
     MULTILINE,
+    STREAMED,
     Schema,
     may_lack_zone,
 )
@@ -69,6 +70,8 @@ class FormField:
     parts: tuple[FormField, ...] | None = None
     needs_items: bool = False
     """Whether a LIST or a MAP must not be empty."""
+    is_streamed: bool = False
+    """Whether BYTES may be the name of a blob."""
 
     @property
     def is_needed(self) -> bool:
@@ -176,8 +179,8 @@ class _FieldBuilder:
             return replace(found, type="LOCAL_TIME", help="A date and a time without a zone, e.g. 2026-12-20 14:30.")
         if self._keeps_naive_times and may_lack_zone(schema):
             return replace(found, type="WRITTEN_TIME", help="It has a zone only if you add one, such as +01:00.")
-        if kind == "string" and schema.items() >= BASE64.items():
-            return replace(found, type="BYTES")
+        if kind == "string" and (schema.items() >= BASE64.items() or schema.get(STREAMED)):
+            return replace(found, type="BYTES", is_streamed=bool(schema.get(STREAMED)))
         if kind == "string":
             is_line = "pattern" in schema or schema.get("maxLength", _LINE_LENGTH_MAX + 1) <= _LINE_LENGTH_MAX
             text = "LINES" if is_multiline or schema.get(MULTILINE) else "LINE" if is_line else "STR"

@@ -21,11 +21,12 @@ from zoneinfo import ZoneInfo
 
 import grpc
 
-from littlehorse._runs.fallback.refusals import refused_value
+from littlehorse._runs.fallback.refusals import is_missing_file, refused_value
 from littlehorse._text.json_numbers import write_json
 from littlehorse._text.typed_text import plain, trimmed
 from littlehorse._values.converter import ValueMismatch
 from littlehorse._values.converter.json_values import duration_of, duration_text
+from littlehorse._values.files.name import PREFIX, blob_named
 from littlehorse._values.readers.durations import read_seconds
 from littlehorse._values.readers.json_text import read_json
 from littlehorse._values.readers.numbers import read_decimal, read_double
@@ -44,6 +45,9 @@ _NEEDED = "this is needed"
 _TEXTS = ("STR", "LINE", "LINES")
 _CLOCK = re.compile(r"[0-9]{1,2}:[0-9]{2}")
 _PATH_LENGTH_MAX = 2000
+_UNFINISHED_UPLOAD = "uploading:"
+"""Begins the text of a file until the page has read or uploaded it (web/src/forms/uploads.ts)."""
+_EXPIRED = "An upload is kept for a day, and one in this form has expired: choose the file again."
 
 FieldPath = tuple[str, ...]
 """The names and positions that lead to a value inside JSON."""
@@ -133,6 +137,9 @@ class Reading:
         try:
             yield
         except grpc.RpcError as error:
+            uploads = [path for path, text in self._given.texts.items() if PREFIX in (text or "")]
+            if uploads and is_missing_file(error.details() or ""):
+                raise RequestError(400, "INVALID_ARGUMENT", _EXPIRED, dict.fromkeys(uploads, _EXPIRED)) from error
             mismatch = refused_value(error)
             if mismatch is None or mismatch.path[:1] not in self._field_paths:
                 raise
@@ -267,6 +274,10 @@ class Reading:
                 return duration_text(duration_of(plain(text)) if is_iso else timedelta(seconds=read_seconds(text)))
             case "ID":
                 return trimmed(text)
+            case "BYTES" if field.is_streamed and blob_named(text):
+                return text
+            case "BYTES" if text.startswith(_UNFINISHED_UPLOAD):
+                raise ValueError("the upload has not finished: wait for it, or choose the file again")
         return to_json(read_value(text, TypeDefinition(primitive_type=field.type)))
 
     def _time_zone(self, otherwise: Any = None) -> Any:

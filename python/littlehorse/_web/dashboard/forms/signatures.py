@@ -9,6 +9,7 @@ from littlehorse._connection.admin.admin_pb2 import InboxTask
 from littlehorse._connection.admin.signed_forms_pb2 import ForcedChange
 from littlehorse._runs.signatures import author_text, circumstance
 from littlehorse._text.json_numbers import write_json
+from littlehorse._values.files.descriptions import without_blob_names
 from littlehorse._values.readers.json_text import read_json
 from littlehorse._web.dashboard.forms.display import describe_fields
 from littlehorse._web.dashboard.forms.files import size_text
@@ -127,7 +128,7 @@ def earlier_signatures(found: InboxTask) -> Iterator[EarlierSignature]:
 def shown_rows(found: InboxTask) -> Iterator[ShownRow]:
     """Yields the values of a signed form in full, and a record field by field. A card has only the beginning."""
     for title in found.title_values:
-        text = title.value.json_obj or title.value.json_arr
+        text = without_blob_names(title.value.json_obj or title.value.json_arr)
         yield from rows_of(title.name, read_json(text) if text else _text(title.value))
 
 

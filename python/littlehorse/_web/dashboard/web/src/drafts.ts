@@ -13,6 +13,8 @@ interface Entered<Basis = unknown> { texts: Texts; basis?: Basis | undefined; is
 export interface Draft<Basis = unknown> {
   id: string;
   texts: Texts;
+  /** Returns the texts as they are now, for work that outlasts a rendering. */
+  latestTexts(): Texts;
   /** What the form shows beneath the input. It follows the server only while there is no input. */
   basis: Basis | undefined;
   /** Whether the input outlasts this page. */
@@ -39,6 +41,7 @@ const LASTING = "lasting ";
 const LASTING_MS = 30 * 24 * 3_600_000;
 const OWNER = "draft-owner";
 const drafts = new Map<string, Entered>();
+const entries = new EventTarget();
 // Drafts with input whose forms are on the page.
 const visibleDrafts = new Set<string>();
 
@@ -159,7 +162,14 @@ export function useDraftAt<Basis>(key: string, hidden: string[] = [], latest?: B
   const set = (next: Texts, nextBasis = loadEntered(key).basis ?? basis) => {
     store(key, next, hidden, nextBasis);
     draw((times) => times + 1);
+    entries.dispatchEvent(new Event(key));
   };
+  // An upload may end after its form has left the page and returned, and then changes the draft through the earlier one.
+  useLayoutEffect(() => {
+    const listener = () => draw((times) => times + 1);
+    entries.addEventListener(key, listener);
+    return () => entries.removeEventListener(key, listener);
+  }, [key]);
   const id = useId();
   const [problems, setProblems] = useState<Record<string, string>>({});
   const [refusals, countRefusal] = useState(0);
@@ -171,6 +181,7 @@ export function useDraftAt<Basis>(key: string, hidden: string[] = [], latest?: B
   return {
     id,
     texts,
+    latestTexts: () => load(key),
     basis,
     isStored: !isUnstored,
     problems,

@@ -22,6 +22,8 @@ export interface FieldSpec {
   needsItems?: boolean;
   /** The maximum size of a file. */
   bytesMax?: number;
+  /** Only if a file may be uploaded: the room of its form for files inside values, and the sizes of the saved ones by path. */
+  inline?: { bytesMax: number; saved: Record<string, number> };
   /** It is a record of a `name` and a `content`, which one upload fills in together. */
   isNamedFile?: boolean;
 }

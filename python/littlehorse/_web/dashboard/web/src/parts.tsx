@@ -1,7 +1,7 @@
 // Components that several pages use.
 
-import type { ComponentChildren } from "preact";
-import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { type ComponentChildren, createContext } from "preact";
+import { useContext, useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { read, to } from "./address";
 import { Icon, type IconName } from "./icons";
 import { LENGTH_MIN, LongValue } from "./long-value";
@@ -101,8 +101,13 @@ export function Short({ of }: { of: Value }) {
   return of.type === "null" ? <span class="soft">nothing</span> : <bdi class="short">{of.text}</bdi>;
 }
 
+/** The run from which the files in values are downloaded. */
+export const RunOfValues = createContext("");
+
 /** Complete values with their names. */
 export function Values({ of, run }: { of: Named[]; run?: string }) {
+  const around = useContext(RunOfValues);
+  const id = run ?? around;
   return (
     <dl class="values">
       {of.map(({ name, value, conversation, files }) => (
@@ -112,8 +117,8 @@ export function Values({ of, run }: { of: Named[]; run?: string }) {
             {conversation ? <span class="soft">the conversation above</span> : value.type === "null" ? <span class="soft">nothing</span> : value.text.length >= LENGTH_MIN || value.text.includes("\n")
               ? <LongValue of={value} />
               : <bdi>{value.text || "“”"}</bdi>}
-            {run && files?.map((file, index) => (
-              <p key={index}><a href={apiAddress("download/run-file", { id: run, name: file.name, sha256: file.sha256 })} download>Download <bdi>{file.text}</bdi></a></p>
+            {id && (files ?? value.files)?.map((file, index) => (
+              <p key={index}><a href={apiAddress("download/run-file", { id, name: file.name, sha256: file.sha256 })} download>Download <bdi>{file.text}</bdi></a></p>
             ))}
           </dd>
         </div>

@@ -295,6 +295,23 @@ export async function post<T>(address: string, content: object, more: Record<str
   return readContent<T>(reply, MAYBE_CHANGED);
 }
 
+/** Uploads a file, and returns the name of its blob. Unlike `fetch`, this kind of request reports its progress. */
+export async function uploadFile(file: File, onProgress: (bytes: number) => void, signal: AbortSignal): Promise<string> {
+  const request = new XMLHttpRequest();
+  await new Promise((resolve) => {
+    request.open("POST", apiAddress("upload"));
+    request.setRequestHeader("Content-Type", "application/octet-stream");
+    request.setRequestHeader("X-Littlehorse-Dashboard", "1");
+    if (!login.isLoading) request.setRequestHeader("X-Littlehorse-Login", `"${encodeURIComponent(login.name)}"`);
+    request.upload.onprogress = ({ loaded }) => onProgress(loaded);
+    request.onloadend = resolve;
+    signal.onabort = () => request.abort();
+    request.send(file);
+  });
+  if (!request.status) throw new ApiError("unreachable", navigator.onLine ? "The connection ended during the upload." : OFFLINE);
+  return (await readContent<{ content: string }>(new Response(request.responseText || null, { status: request.status }))).content;
+}
+
 let login: LoginInfo = { name: "", provider: null, isLoading: true };
 
 /** Requests the login until it arrives. Once is enough, because logging in or out reloads the page. */

@@ -1,8 +1,9 @@
 // Types of the server's views. Times are milliseconds since 1970.
 
 /** `isCut`: the text is only the beginning of the value. `isPart`: a cell of a list shows some parts of it. */
-export interface Value { type: string; text: string; isCut?: boolean; isPart?: boolean }
-export interface Named { name: string; value: Value; conversation?: ConversationPage; files?: { name: string; text: string; sha256: string }[] }
+interface FileLink { name: string; text: string; sha256: string }
+export interface Value { type: string; text: string; isCut?: boolean; isPart?: boolean; files?: FileLink[] }
+export interface Named { name: string; value: Value; conversation?: ConversationPage; files?: FileLink[] }
 interface MessagePart { role: string; tool: string; text: string }
 export interface ConversationPage { start: number; total: number; size: number; messages: MessagePart[][] }
 

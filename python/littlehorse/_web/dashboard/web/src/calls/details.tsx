@@ -1,7 +1,7 @@
 // The details of the selected row of the tree of calls.
 
 import { AsItWas, Rerun } from "../correction";
-import { Moment, Status, Values } from "../parts";
+import { Moment, RunOfValues, Status, Values } from "../parts";
 import { IfPermitted } from "../permitted";
 import { useView } from "../server";
 import type { Named, Run } from "../shapes";
@@ -28,7 +28,7 @@ export function CallDetails({ run, call }: { run: Run; call: Call }) {
       <SourceLineOf source={call.source} />
       {call.error && <div class="problem"><pre tabIndex={0} aria-label="Error"><bdi>{call.error}</bdi></pre></div>}
       {call.kind === "workflow" && <Inputs run={run.id} />}
-      {call.kind === "workflow" && run.status === "COMPLETED" && run.result && <><h3>Output</h3><Values of={[{ name: "result", value: run.result }]} /></>}
+      {call.kind === "workflow" && run.status === "COMPLETED" && run.result && <><h3>Output</h3><Values of={[{ name: "result", value: run.result }]} run={run.id} /></>}
       <LogOfRow run={run} call={call} />
     </>
   );
@@ -39,7 +39,9 @@ export function StepDetails({ run, of, thread, position, source }: { run: Run; o
   const isOwn = position > 0 && of === run.id;
   return (
     <>
-      <StepPanel run={of} thread={thread} position={position} isPython={run.workflow.isPython || Boolean(source)} source={source ?? null} />
+      <RunOfValues.Provider value={of}>
+        <StepPanel run={of} thread={thread} position={position} isPython={run.workflow.isPython || Boolean(source)} source={source ?? null} />
+      </RunOfValues.Provider>
       {isOwn && <AsItWas run={run} thread={thread} position={position} />}
       {isOwn && !run.parent && <IfPermitted to="operate"><Rerun key={`${run.id} ${thread} ${position}`} run={run} thread={thread} position={position} isMain={Boolean(run.rescue?.refusal) && !run.stands[0]?.rerun} /></IfPermitted>}
     </>
@@ -51,5 +53,5 @@ function Inputs({ run }: { run: string }) {
   const { data } = useView<{ values: Named[]; unknown: string[]; masked: string[] }>("inputs", { id: run, brief: "1" }, 300);
   if (!data?.values.length && !data?.unknown.length) return null;
   const hidden = data.unknown.map((name) => ({ name, value: { type: "str", text: data.masked.includes(name) ? "*****" : "(not recorded)" } }));
-  return <><h3>Input</h3><Values of={[...data.values, ...hidden]} /></>;
+  return <><h3>Input</h3><Values of={[...data.values, ...hidden]} run={run} /></>;
 }

@@ -3,6 +3,7 @@
 import { useId, useLayoutEffect, useRef } from "preact/hooks";
 import { answerText, Entry, Field, type FieldSpec, type FieldValue, type Placed, Problem, textOf, Title } from "../fields";
 import { type ApiError, switchView } from "../server";
+import { SeveralFiles } from "./file";
 
 // The parts of a record that has a value. Those of a list are its positions, and that of a union its member.
 export const PRESENT = "all";
@@ -89,7 +90,12 @@ function RecordParts(opened: Opened) {
 function Items(opened: Opened) {
   const { field, path, draft, start, shape, reshape, isLocked } = opened;
   const numbers = shape ? shape.split(",") : [];
-  const add = () => reshape([...numbers, Math.max(-1, ...[...numbers, ...Object.keys(start?.parts ?? {})].map(Number)) + 1].join());
+  const append = (count: number) => {
+    const first = Math.max(-1, ...[...numbers, ...Object.keys(start?.parts ?? {})].map(Number)) + 1;
+    const added = Array.from({ length: count }, (_, at) => first + at);
+    reshape([...numbers, ...added].join());
+    return added.map((number) => `${path}/${number}`);
+  };
   const remove = (number: string) => {
     draft.reset(`${path}/${number}`);
     reshape(numbers.filter((one) => one !== number).join() || (start?.parts ? "" : null));
@@ -111,7 +117,8 @@ function Items(opened: Opened) {
       )}
       {!isLocked && (
         <p class="actions">
-          <button type="button" aria-label={`Add to ${field.title}`} onClick={add}>Add</button>
+          <button type="button" aria-label={`Add to ${field.title}`} onClick={() => append(1)}>Add</button>
+          <SeveralFiles list={field} draft={draft} append={append} />
           {!numbers.length && !field.needsItems && (field.offersNull || !field.default?.parts) && (
             <label class="choice"><input type="checkbox" checked={shape === ""} onChange={() => draft.enter(`${path}/`, shape === null ? "" : null)} /> No items</label>
           )}

@@ -5,7 +5,8 @@ import { change, read, to } from "../address";
 import { type Draft, type Texts, useDraftAt } from "../drafts";
 import { answerText, Fields, type FieldSpec, Problem, savedText, Unstored } from "../fields";
 import { isContainer } from "../forms/containers";
-import { describeUpload, FileOwner } from "../forms/file";
+import { FileOwner } from "../forms/file";
+import { describeUpload, isPlaceholder } from "../forms/uploads";
 import { Action, Moment, Until, Waiting } from "../parts";
 import { IfPermitted, useIsPermitted } from "../permitted";
 import { ApiError, find, isConnectionError, runId, submit, useView, write } from "../server";
@@ -185,6 +186,8 @@ function TaskForm({ task, user, draft, openNext }: { task: TaskDetails; draft: D
   const decision = decisionOf(task, seen);
   const send = async (texts: Texts) => {
     requireAll(seen, texts);
+    // An answer may wait in the queue, where an upload could no longer complete it.
+    if (Object.entries(texts).some(([path, text]) => isPlaceholder(text) && isFileAt(seen.fields, path))) throw new Error("A file has not been uploaded yet: wait for it, or choose it again.");
     return complete({ ...id, seen, user, texts, title: task.title, subject: subjectOf(task) });
   };
   const finish = async (decided: Texts = {}) => {

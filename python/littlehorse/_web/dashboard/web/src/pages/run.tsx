@@ -57,7 +57,7 @@ export function RunPage({ fields }: { fields: URLSearchParams }) {
       <Trouble error={error} />
       {first?.kind === "failure" && <p class="error large"><bdi>{sentence(first)}</bdi></p>}
       {data.traceback && <details class="problem traceback" open><summary>Traceback</summary><pre tabIndex={0} aria-label="Traceback"><bdi>{data.traceback}</bdi></pre></details>}
-      {data.status === "COMPLETED" && data.result && data.result.type !== "null" && <Values of={[{ name: "Result", value: data.result }]} />}
+      {data.status === "COMPLETED" && data.result && data.result.type !== "null" && <Values of={[{ name: "Result", value: data.result }]} run={data.id} />}
       {data.isCancelling && <p>The run was cancelled, and ends when it has cleaned up.</p>}
       {data.hasFailedCleanup && <p>The run was cancelled, but its cleanup has failed, so some of its work is not undone. A rescue finishes the cleanup.</p>}
       <OtherReasons run={data} />
@@ -306,7 +306,7 @@ function Relatives({ run }: { run: Run }) {
     <>
       {run.events.length > 0 && (
         <Section title="Events that no step has received yet">
-          <Values of={run.events.map(({ name, content }) => ({ name, value: content }))} />
+          <Values of={run.events.map(({ name, content }) => ({ name, value: content }))} run={run.id} />
         </Section>
       )}
       {run.children.length > 0 && (
