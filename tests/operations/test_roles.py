@@ -299,6 +299,7 @@ COMMANDS = {
     "user-tasks cancel {other_form}": ADMIN_ONLY,
     "signatures export done": FORMS,
     "runs export done --to .": ONE_RUN,
+    "runs download done": ONE_RUN,
     "holds list": ALL_RUNS,
     "holds list done": ALL_RUNS,
     "holds place unknown --reason lawsuit": ADMIN_ONLY,
@@ -408,6 +409,7 @@ COMMANDS = {
 ERRORS = {
     "encryption": "not encrypted",
     "runs export done --to .": "Cannot write",
+    "runs download done": "have no file",
     "holds place unknown --reason lawsuit": "or anything that it has left",
     "holds lift done --reason settled": "has no legal hold",
     "events send {waiting} note --guid first": "has ended",

@@ -21,7 +21,7 @@ from littlehorse._cli.access.sources import Contexts, Sources
 from littlehorse._cli.access.stored_login import LoginCredentials, LoginStore
 from littlehorse._cli.errors import CliError, explain
 from littlehorse._connection import proxies
-from littlehorse._connection.admin.client import AdminClient, is_admin_rpc
+from littlehorse._connection.admin.client import AdminClient, is_admin_rpc, rpc_on
 from littlehorse._connection.call_watch import CallWatch
 from littlehorse._connection.channel_clients import ChannelClients
 from littlehorse._connection.client_settings import OAUTH_AUDIENCE, OAUTH_SCOPE, ClientSettings
@@ -38,6 +38,7 @@ from littlehorse._connection.server_choice import (
 from littlehorse._connection.trouble import check_certificates, has_no_leader
 from littlehorse._connection.user_agent import USER_AGENT
 from littlehorse._runs.fallback.refusals import refusal_reason
+from littlehorse._values.files.stores import BlobStore
 from littlehorse.client_interceptors import OAuthCredentialsProvider, retry_delay_seconds
 from littlehorse.model import LittleHorseStub, StructDef, StructDefId
 
@@ -163,15 +164,17 @@ class Connection:
 
     @cached_property
     def _channel(self) -> grpc.Channel:
+        return grpc.intercept_channel(self._plain_channel, _WithinQuotas())
+
+    @cached_property
+    def _plain_channel(self) -> grpc.Channel:
         """The channel. It opens on first use, as some commands need none. Raises CliError for invalid certificates."""
         address = self.settings.address
         options = [("grpc.max_receive_message_length", REPLY_BYTES_MAX), USER_AGENT, *proxies.channel_options(address)]
         options.append(("grpc.max_reconnect_backoff_ms", 1000 * _RECONNECT_SECONDS))
         if self.settings.is_tls:
-            channel = grpc.secure_channel(address, credentials(self.settings), options)
-        else:
-            channel = grpc.insecure_channel(address, options)
-        return grpc.intercept_channel(channel, _WithinQuotas())
+            return grpc.secure_channel(address, credentials(self.settings), options)
+        return grpc.insecure_channel(address, options)
 
     @cached_property
     def _stub(self) -> LittleHorseStub:
@@ -235,7 +238,7 @@ class Connection:
     def _move_to(self, address: str) -> None:
         """Opens the next channel to this server. The former channel closes after its last call."""
         self.settings = replace(self.settings, address=address)
-        for name in ("_channel", "_stub", "_admin"):
+        for name in ("_plain_channel", "_channel", "_stub", "_admin"):
             vars(self).pop(name, None)
 
     def call_admin[Request, Response](
@@ -251,6 +254,12 @@ class Connection:
         reply, call = getattr(self._stub, rpc).with_call(request, timeout=CALL_SECONDS, metadata=self._metadata)
         return reply, dict(call.initial_metadata())
 
+    def blobs(self) -> BlobStore:
+        """Returns the blobs of the server. The interceptor for quotas would wait for each chunk before the next."""
+        from littlehorse._values.files.server import ServerBlobs  # slow to import
+
+        return ServerBlobs(lambda rpc: rpc_on(self._plain_channel, rpc), metadata=self._metadata)
+
     def struct_def(self, id: StructDefId) -> StructDef:
         """Calls GetStructDef."""
         found: StructDef = self.call(RPC.GetStructDef, id)
@@ -262,8 +271,8 @@ class Connection:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        if "_channel" in vars(self):
-            self._channel.close()
+        if "_plain_channel" in vars(self):
+            self._plain_channel.close()
 
 
 def _oauth(settings: ClientSettings) -> tuple[str | None, ...] | None:

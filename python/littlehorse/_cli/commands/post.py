@@ -92,6 +92,13 @@ def _add_content(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("event", metavar="EVENT", help="name of the event")
     parser.add_argument("value", nargs="?", metavar="VALUE", help="the content, in the type that the event declares")
     parser.add_argument(
+        "--file",
+        action="append",
+        default=[],
+        metavar="[FIELD=]PATH",
+        help="a file as the content, or for a field beside those of VALUE; repeatable",
+    )
+    parser.add_argument(
         "--type",
         choices=VariableType.keys(),
         type=str.upper,
@@ -219,6 +226,8 @@ def event_content(
 
     `started` is the version of a start that carries the event, or an empty one if the caller may not read it.
     """
+    if arguments.file:
+        return _content_with_files(connection, arguments)
     if arguments.value is None:
         if arguments.type is not None:
             raise CliError("--type needs a VALUE.", exit_code=2)
@@ -249,6 +258,31 @@ def event_content(
     if typed and not arguments.type:
         _require_agreement(connection, arguments, value, shared, typed)
     return value
+
+
+def _content_with_files(connection: Connection, arguments: argparse.Namespace) -> VariableValue:
+    """Returns the content that --file gives, or VALUE with the fields that it adds. Raises CliError."""
+    from littlehorse._cli.input.files import FileReader, paths_by_place, record_in  # these are slow to import
+    from littlehorse._text.json_numbers import write_json
+    from littlehorse.client.catalog.files import file_place
+    from littlehorse.client.catalog.schemas import schema_of
+
+    event, run = arguments.event, getattr(arguments, "wf_run", None)
+    version = fetch_version(connection.call, parse_wf_run_id(run)) if run else WfSpec()
+    if version.HasField("id"):
+        schema = event_schema_in(version, event)
+    else:
+        schema = common_event_schema(fetch_receivers(connection.call, event), event)
+    if not schema:
+        definition = connection.call(RPC.GetExternalEventDef, ExternalEventDefId(name=event))
+        schema = schema_of(with_own_type(definition, own_event_types(version)).type_information.return_type, {})
+    is_whole = file_place(schema, []) is not None or not any("=" in text for text in arguments.file)
+    content = None if arguments.value is None else record_in(arguments.value, "VALUE")
+    files = FileReader(connection, f"Event {event}")
+    for place, paths in ({"": arguments.file} if is_whole else paths_by_place(arguments.file)).items():
+        content = files.add(content, schema, place, paths)
+    text = content if isinstance(content, str) else write_json(content)
+    return event_content(connection, argparse.Namespace(**vars(arguments) | {"value": text, "file": []}))
 
 
 def _require_agreement(

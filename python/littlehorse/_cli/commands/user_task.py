@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import argparse
-import base64
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
 
 from littlehorse._cli.access.connection import Connection
 from littlehorse._cli.display import show_user_task
@@ -61,7 +59,7 @@ def add_answer_arguments(parser: argparse.ArgumentParser) -> None:
         "--result", action=Assignments, default=[], metavar="FIELD=VALUE", help="a field of the form; repeatable"
     )
     parser.add_argument(
-        "--file", action=Assignments, default=[], metavar="FIELD=PATH", help="a file for a field; repeatable"
+        "--file", action="append", default=[], metavar="FIELD=PATH", help="a file for a field; repeatable"
     )
 
 
@@ -109,7 +107,7 @@ def save(connection: Connection, arguments: argparse.Namespace) -> CommandResult
     """Calls SaveUserTaskRunProgress (06/U-36)."""
     found = fetch_form(connection.call, parse_user_task_run_id(arguments.id))
     with _reporting_refusals():
-        results = _answers(found, arguments)
+        results = _answers(connection, found, arguments)
         return _result(save_answers(connection.call, found, arguments.user, results, arguments.override))
 
 
@@ -120,7 +118,7 @@ def complete(connection: Connection, arguments: argparse.Namespace) -> CommandRe
     """
     found = fetch_form(connection.call, parse_user_task_run_id(arguments.id))
     with _reporting_refusals():
-        results = _answers(found, arguments)
+        results = _answers(connection, found, arguments)
         current = submit_answers(connection.call, found, arguments.user, results)
     if current.status == CANCELLED:
         name = "/".join(arguments.id)
@@ -159,56 +157,40 @@ def _reporting_refusals() -> Iterator[None]:
         raise CliError(f"{error.message}.") from error
 
 
-def _answers(found: InboxTask, arguments: argparse.Namespace) -> dict[str, VariableValue]:
+def _answers(connection: Connection, found: InboxTask, arguments: argparse.Namespace) -> dict[str, VariableValue]:
     """Returns the fields of `--result` and of `--file`. Raises CliError or InvalidRequest."""
+    from littlehorse._cli.input.files import FileReader, paths_by_place, record_in
     from littlehorse._values.converter import ValueMismatch
     from littlehorse._values.readers.schema_values import by_field_name
     from littlehorse.client.catalog.answers import Answers  # these are slow to import
-    from littlehorse.client.catalog.files import check_files
+    from littlehorse.client.catalog.files import FILES_BYTES_MAX, check_files, inline_sizes
 
     texts: dict[str, str] = {}
-    paths: dict[str, str] = {}
     for text in arguments.result:
         name, mark, value = text.partition("=")
         if not mark:
             raise CliError(f"--result {text} has no value: write --result {name}=VALUE.", exit_code=2)
         texts[name] = value
-    for text in arguments.file:
-        name, _, path = text.partition("=")
-        if not path or name in texts or name in paths:
-            raise CliError(f"Give {name} only once, as --file {name}=PATH.", exit_code=2)
-        paths[name] = path
+    form, paths = Answers(found), paths_by_place(arguments.file)
+    fields = {place: place if place in form.schema["properties"] else place.partition(".")[0] for place in paths}
     try:
-        keys = by_field_name({key: key for key in texts | paths}, Answers(found).schema)
+        keys = by_field_name({key: key for key in [*texts, *fields.values()]}, form.schema)
     except ValueMismatch as mismatch:
         raise CliError(f"The answers cannot be sent: {mismatch}.", exit_code=2) from None
-    answers = {
-        name: _file(found, name, paths[key]) if key in paths else _answer(found, name, texts[key])
-        for name, key in keys.items()
-    }
+    answers = {name: _answer(found, name, texts[key]) for name, key in keys.items() if key not in fields.values()}
+    kept = {name: value for name, value in found.task.results.items() if name not in keys} | answers if paths else {}
+    files = FileReader(connection, f"Form {found.form.name}", FILES_BYTES_MAX - sum(inline_sizes(form, kept).values()))
+    for name, key in keys.items():
+        if name not in answers:
+            if key in texts and key in paths:
+                raise CliError(f"Give {key} only once, as --file {key}=PATH.", exit_code=2)
+            content = {name: record_in(texts[key], key)} if key in texts else {}
+            for place in (place for place, field in fields.items() if field == key):
+                content = files.add(content, form.schema, name + place.removeprefix(key), paths[place])
+            with refusing(name, f"The file is not a value for field {name!r}"):
+                answers[name] = form.value_of(name, content[name])
     check_files(found, answers)
     return answers
-
-
-def _file(found: InboxTask, name: str, path: str) -> VariableValue:
-    """Reads a file, since the operating system limits the length of an argument to far less than a form may have."""
-    from littlehorse.client.catalog.answers import Answers  # these are slow to import
-    from littlehorse.client.catalog.files import FILES_BYTES_MAX, FILES_TOO_LARGE, takes_file, takes_named_file
-
-    form = Answers(found)
-    has_name = takes_named_file(form, name)
-    if not has_name and not takes_file(form, name):
-        raise CliError(f"Form {found.form.name} takes no file in a field {name!r}.")
-    try:
-        with open(path, "rb") as file:
-            data = file.read(FILES_BYTES_MAX + 1)
-    except OSError as error:
-        raise CliError(f"The file {path} cannot be read: {error.strerror}.") from error
-    if len(data) > FILES_BYTES_MAX:
-        raise CliError(f"{FILES_TOO_LARGE}.")
-    with refusing(name, f"The file {path} is not a value for field {name!r}"):
-        content = base64.b64encode(data).decode()
-        return form.value_of(name, {"name": Path(path).name, "content": content} if has_name else content)
 
 
 def _answer(found: InboxTask, name: str, text: str) -> VariableValue:

@@ -36,6 +36,8 @@ _RUNS = Noun("runs", "start, inspect, stop and correct runs of workflows", (
          code=Code("runs.diff", "diff", declare="add_arguments")),
     Verb("migrate", "move open runs to another version: one first, then the others", "order --from 0.0",
          code=Code("many_runs.migrate", "migrate", declare="add_arguments")),
+    Verb("download", "save a file of a run to a path or to standard output", "order-1 scan.pdf",
+         code=Code("runs.download", "download", declare="add_arguments")),
     Verb("export", "write a case with its documents and signatures to a ZIP archive", "order-1",
          code=Code("runs.cases", "export", declare="add_export_arguments")),
     Verb("delete", "delete a run in any status, with everything that belongs to it", "order-1",

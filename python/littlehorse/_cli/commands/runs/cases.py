@@ -8,14 +8,16 @@ from pathlib import Path
 
 from littlehorse._cli.access.connection import Connection
 from littlehorse._cli.display.output import CommandResult, Table, struct_of
+from littlehorse._cli.display.transfer_bar import transfer_bar
 from littlehorse._cli.errors import CliError
 from littlehorse._cli.input.ids import parse_wf_run_id
 from littlehorse._cli.parser import whole_number
 from littlehorse._connection.admin.legal_holds_pb2 import LegalHold, LiftLegalHoldRequest, PlaceLegalHoldRequest
 from littlehorse._operations import holds
+from littlehorse._values.files.server import as_rpc_errors
 from littlehorse._values.readers.durations import second_text
 from littlehorse._values.readers.timestamps import from_milliseconds
-from littlehorse.client.case_export.archive import export_case
+from littlehorse.client.case_export.archive import CaseArchive, export_case
 from littlehorse.client.holds import hold_json
 
 
@@ -89,12 +91,25 @@ def _cells(action: LegalHold.Action) -> list[str]:
 
 def export(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Writes the archive to a new file, which only its owner can read."""
-    archive = export_case(connection.call, parse_wf_run_id(arguments.wf_run))
+    archive = export_case(connection.call, parse_wf_run_id(arguments.wf_run), connection.blobs())
     path: Path = arguments.to or Path(archive.file_name)
     try:
-        with open(path, "xb", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
-            file.write(archive.content)
+        with as_rpc_errors():
+            _write_new(path, archive)
     except OSError as error:
         raise CliError(f"Cannot write {path}: {error.strerror}. Choose another file with --to.") from error
     lines = [f"Wrote {path}. Unpack it, and open index.html.", *archive.omissions]
     return CommandResult(struct_of({"file": str(path), "omissions": archive.omissions}), [], "\n".join(lines))
+
+
+def _write_new(path: Path, archive: CaseArchive) -> None:
+    """Leaves no part of an archive behind if it fails."""
+    size, done = sum(file.size for file in archive.files.values()), 0
+    file = open(path, "xb", opener=lambda name, flags: os.open(name, flags, 0o600))  # noqa: SIM115
+    try:
+        with file, transfer_bar(path.name, size) as on_progress:
+            for chunk in archive.chunks():
+                on_progress(done := done + file.write(chunk))
+    except BaseException:
+        path.unlink()
+        raise

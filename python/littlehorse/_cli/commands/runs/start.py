@@ -22,7 +22,7 @@ from littlehorse._cli.display.run_status import run_status
 from littlehorse._cli.display.wait_reasons import current_reasons, new_reasons
 from littlehorse._cli.errors import CliError, explain
 from littlehorse._cli.input import json_file
-from littlehorse._cli.input.parameters import fetch_parameters
+from littlehorse._cli.input.parameters import Parameters, fetch_parameters
 from littlehorse._cli.input.required import raise_if_inputs_are_missing, required_inputs
 from littlehorse._cli.input.start_options import add_key_arguments, read_options
 from littlehorse._cli.input.values import find_variable, json_value, note_ignored, parse_value, parse_wf_run_id
@@ -131,6 +131,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("wf_spec", metavar="WORKFLOW", help="name of the workflow")
     add_key_arguments(parser)
     add_input_arguments(parser)
+    add_file_argument(parser)
     parser.add_argument(
         "--delay", dest="start_delay", type=parse_duration, metavar="TIME", help="begin after this time, e.g. 30s, 2h"
     )
@@ -154,6 +155,17 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
             "wait until the run emits this workflow event, and show the event; repeat the flag to wait for any of "
             "several"
         ),
+    )
+
+
+def add_file_argument(parser: argparse.ArgumentParser) -> None:
+    """Declares the argument for the files among the inputs."""
+    parser.add_argument(
+        "--file",
+        action="append",
+        default=[],
+        metavar="NAME=PATH",
+        help="a file for an input, or for a field as in order.scan; repeatable, also for a list of files",
     )
 
 
@@ -221,7 +233,7 @@ def _start_with_options(
     if arguments.event is not None:
         name, mark, value = arguments.event.partition("=")
         name = event_name(name)
-        typed = argparse.Namespace(event=name, value=value if mark else None, type=None)
+        typed = argparse.Namespace(event=name, value=value if mark else None, type=None, file=[])
         request.event.external_event_def_id.name, request.event.guid = name, request.request_id
         request.event.content.CopyFrom(typed_by_person(event_content(connection, typed, wf_spec)))
     response = connection.call(RPC.StartWfRun, request)
@@ -267,20 +279,24 @@ def declaring_inputs(connection: Connection, arguments: argparse.Namespace) -> W
     def read() -> WfSpec:
         return get_wf_spec(connection, arguments.wf_spec, arguments.major, arguments.revision)
 
-    return read() if arguments.var or arguments.input is not None else if_permitted(read, otherwise=WfSpec())
+    has_inputs = arguments.var or arguments.input is not None or getattr(arguments, "file", None)
+    return read() if has_inputs else if_permitted(read, otherwise=WfSpec())
 
 
 def read_inputs(connection: Connection, arguments: argparse.Namespace, wf_spec: WfSpec) -> dict[str, VariableValue]:
-    """Returns the values of --input and --var, in the types that the WfSpec declares."""
+    """Returns the values of --input, --var and --file, in the types that the WfSpec declares."""
     from_file = {} if arguments.input is None else json_file.read_object(arguments.input)
-    parameters = fetch_parameters(connection, wf_spec) if from_file or arguments.var else None
+    files, assignments = getattr(arguments, "file", []), arguments.var
+    parameters = fetch_parameters(connection, wf_spec) if from_file or assignments or files else None
     if parameters is not None:
         assigned = [trimmed(text.partition("=")[0]) for text in arguments.var if "=" in text]
         from_file = parameters.with_binding(from_file)
         parameters.check_names([*(name for name in from_file if name != BINDING_INPUT), *assigned])
+    with_files = _read_files(connection, arguments, wf_spec, parameters, from_file) if files else {}
+    assignments = [text for text in assignments if trimmed(text.partition("=")[0]) not in with_files]
     inputs = {}
-    for name, content in from_file.items():
-        source = json_file.title(arguments.input)
+    for name, content in (from_file | with_files).items():
+        source = "--file" if name in with_files else json_file.title(arguments.input)
         if parameters is not None and name != BINDING_INPUT:
             inputs[name] = parameters.read_content(name, content, source)
             continue
@@ -288,7 +304,7 @@ def read_inputs(connection: Connection, arguments: argparse.Namespace, wf_spec: 
             inputs[name] = json_value(content, find_variable(wf_spec, name).var_def.type_def, connection.struct_def)
         except ValueError as error:
             raise CliError(f"{source} has a wrong value for variable {name!r}: {error}.") from error
-    for text in arguments.var:
+    for text in assignments:
         name, mark, value = text.partition("=")
         if parameters is not None and mark:
             inputs[trimmed(name)] = parameters.read_text(trimmed(name), value)
@@ -297,6 +313,31 @@ def read_inputs(connection: Connection, arguments: argparse.Namespace, wf_spec: 
     # Only the server checks the dependencies of an agent (11/E-6611).
     of_agent = inputs_schema_of(wf_spec).get("properties", {}) if INPUT_SCHEMAS in wf_spec.thread_specs else {}
     return {name: typed_by_person(value) if name in of_agent else value for name, value in inputs.items()}
+
+
+def _read_files(
+    connection: Connection,
+    arguments: argparse.Namespace,
+    wf_spec: WfSpec,
+    parameters: Parameters | None,
+    from_file: dict[str, object],
+) -> dict[str, object]:
+    """Returns the JSON of the inputs that --file gives, or to which it adds a field."""
+    from littlehorse._cli.input.files import FileReader, paths_by_place, record_in  # these are slow to import
+    from littlehorse.client.catalog.workflow import Workflow
+
+    schema = Workflow(wf_spec).schema if parameters is None else parameters.schema
+    paths, texts = paths_by_place(arguments.file), dict(split_assignment(text, "--var") for text in arguments.var)
+    contents: dict[str, object] = {}
+    for name in dict.fromkeys(place.partition(".")[0] for place in paths):
+        if name in texts and name in paths:
+            raise CliError(f"Give {name} only once, as --file {name}=PATH.", exit_code=2)
+        if name not in paths:
+            contents[name] = record_in(texts[name], name) if name in texts else from_file.get(name)
+    files = FileReader(connection, f"Workflow {wf_spec.id.name}")
+    for place, each in paths.items():
+        contents = files.add(contents, schema, place, each)
+    return contents
 
 
 def parse_assignment(text: str, wf_spec: WfSpec, struct_defs: StructDefs | None = None) -> tuple[str, VariableValue]:

@@ -26,6 +26,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("task_def", metavar="TASK", help="name of the task")
     parser.add_argument("--var", action=Assignments, default=[], metavar="NAME=VALUE", help="an input; repeatable")
     parser.add_argument("--input", metavar="JSON|FILE", help=run.INPUT_HELP)
+    run.add_file_argument(parser)
     add_key_arguments(parser)
     parser.add_argument(
         "--retries",
