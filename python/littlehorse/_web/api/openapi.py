@@ -153,7 +153,8 @@ class _Document:
         if operation.is_signed:
             entry["security"] = []
         if operation.takes_stream:
-            entry["requestBody"] = {"content": {BINARY: {"schema": {"type": "string", "format": "binary"}}}}
+            binary = {BINARY: {"schema": {"type": "string", "format": "binary"}}}
+            entry["requestBody"] = {"required": True, "content": binary}
         if operation.body is not None:
             content = {JSON: {"schema": self._hoisted(operation.body, workflow)}}
             entry["requestBody"] = {"required": bool(operation.body.get("required")), "content": content}
