@@ -8,7 +8,6 @@ from collections.abc import Callable, Iterable
 from littlehorse._connection.admin.run_title_pb2 import RunTitle, TitleFilter, TitlePart
 from littlehorse._runs.fallback.titles import SEPARATOR, derive_title
 from littlehorse._runs.story.resumable.step_context import added_field
-from littlehorse._values.files.name import PREFIX
 from littlehorse.model import SearchWfRunRequest, Variable, WfRun, WfSpec, WfSpecId
 
 _FIELD = 1260
@@ -29,13 +28,7 @@ def stored_title(run: WfRun) -> RunTitle | None:
         start, separator, last = part.text.rpartition(SEPARATOR)
         if separator and _CUT_CONTENT.fullmatch(last):
             part.text = start
-        part.text = without_blobs(part.text)
     return title
-
-
-def without_blobs(text: str) -> str:
-    """Returns a part of a title without the names of blobs, which the server takes for texts too (11/E-9410)."""
-    return SEPARATOR.join(it for it in text.split(SEPARATOR) if PREFIX not in it) if PREFIX in text else text
 
 
 def title_of(run: WfRun, variables: Iterable[Variable], wf_spec_of: Callable[[WfSpecId], WfSpec]) -> list[TitlePart]:

@@ -13,7 +13,6 @@ from littlehorse._connection.admin.admin_pb2 import InboxTask, TitleValue
 from littlehorse._connection.admin.run_title_pb2 import RunTitle, TitlePart
 from littlehorse._connection.admin.signed_forms_pb2 import DeclaredValue, ForcedChange
 from littlehorse._runs.fallback.names import is_generated
-from littlehorse._runs.titles import without_blobs
 from littlehorse._server.engine_port import KeyLayout
 from littlehorse._server.internal.record_pb2 import RunRecord, ShownValue, ShownValues
 from littlehorse._text.run_ids import run_name
@@ -159,7 +158,7 @@ def _is_root_or_above(changed: WfRunId, own: WfRunId) -> bool:
 
 
 def _title_value(part: TitlePart) -> TitleValue:
-    return TitleValue(name=_name(part), value=VariableValue(str=without_blobs(part.text)))
+    return TitleValue(name=_name(part), value=VariableValue(str=part.text))
 
 
 def _name(part: TitlePart | ShownValue) -> str:
