@@ -347,7 +347,7 @@ def scene(tmp_path: Path) -> Iterator[Scene]:
 def test_responses_keep_their_json_form(scene: Scene) -> None:
     """Scripts find the keys that they know, with the content of the response."""
     rows = scene.rows()
-    without_struct = {*WATCH_RPCS, *PERSONAL_RPCS, "GetCallerProfile"}
+    without_struct = {*WATCH_RPCS, *PERSONAL_RPCS, "GetCallerProfile", "PutBlob", "GetBlobChunk"}
     assert {row.rpc for row in rows} == set(SERVICE.methods_by_name) - without_struct
     for row in rows:
         if row.rpc in ("SplitShard", "TransferShard"):  # there is neither such a shard nor another voter

@@ -188,7 +188,8 @@ def test_no_rpc_reaches_a_run_of_another_application(scene: Scene) -> None:
             else:
                 answered.add(method.name)
                 assert SECRET.encode() not in response.SerializeToString(), method.name
-    assert answered == set("""
+    with_own_secret = {"PutBlob", "GetBlobChunk"}  # they need the key of a blob, which only a readable value has
+    assert answered == with_own_secret | set("""
         ChangeRepair CountTaskRun CountWfRuns GetCallerProfile GetExternalEventDef GetLatestUserTaskDef GetLatestWfSpec
         GetRepair GetServerVersion GetStructDef GetTaskDef GetTaskDefSchema GetTaskWorkerGroup GetUserTaskDef GetWfSpec
         GetWorkflowEventDef GetWorkflowMigrationPlan ListFailedHandlers ListFailingTasks ListLimits ListOldestWfRuns

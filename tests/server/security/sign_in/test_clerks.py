@@ -40,6 +40,7 @@ def test_a_clerk_can_call_nothing_else(office: Office) -> None:
     passed = {rpc for rpc, code in codes.items() if code != "PERMISSION_DENIED"}
     own = ("GetCallerProfile", "SearchInbox", "GetInboxTask", "ChangeInboxTask")
     own += ("GetPerson", "PutPerson", "ListCases", "RecordSignIn")  # they reach only the caller's own records
+    own += ("PutBlob", "GetBlobChunk")  # for the files of forms; they reach only a blob whose key the caller has
     assert passed == {"GetServerVersion", "Whoami", *(f"lhadmin.Admin/{name}" for name in own)}
 
 
