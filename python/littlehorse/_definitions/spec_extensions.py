@@ -80,6 +80,9 @@ WORKFLOW_FRAMES = "_@workflow-frames"
 SKIPPED_RESULT = "_@skipped"
 """Key among the `fields` of a failure for which the result of a skipped step is missing. It has a `MissingResult`."""
 
+CAN_FINISH = "_@can-finish"
+"""Key among the `fields` of a failure for a branch with work left. True means that a plain rescue lets it finish."""
+
 AWAITED = "@awaited"
 """`specific_failure` of a handler that only marks its node: its outcome goes to an activation, or takes a shortcut."""
 

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from littlehorse._connection.admin.admin_pb2 import RescuePlan, WfRunHistory
 from littlehorse._connection.admin.workflow_activation_pb2 import ReplayStatus
-from littlehorse._definitions.missing_results import MissingResult
+from littlehorse._definitions.missing_results import MissingResult, missing_result_in
+from littlehorse._definitions.spec_extensions import CAN_FINISH
 from littlehorse._operations.rescue.execution import staying_runs
 from littlehorse._operations.rescue.requests import plan_in, replayed_runs
 from littlehorse._runs.replays import AWAITS_WORKER
@@ -18,11 +21,11 @@ def repair_advice(
     has_failed: bool,
     is_python: bool,
     is_of_cleanup: bool = False,
-    missing: MissingResult | None = None,
+    fields: Mapping[str, object],
 ) -> str:
     """Returns the advice for a run. If a plain rescue would be refused, the advice also gives the reason.
 
-    `has_failed` says whether the status of the run is ERROR, and `missing` is the skipped result that has caused that.
+    `has_failed` says whether the status of the run is ERROR, and `fields` are those of the original failure.
     """
     if history.replay.number and history.replay.state == ReplayStatus.PENDING and not history.replay.is_dry:
         return AWAITS_WORKER
@@ -58,8 +61,11 @@ def repair_advice(
     if history.forced_rescue.later_steps or history.rescue.later_steps:
         lines.append(f"If earlier steps were undone: {rerun}")
     command = f"lh runs rescue {run} --force" if is_forced else f"lh runs rescue {run}"
-    if missing is not None:
+    if (missing := missing_result_in(fields)) is not None:
         return "\n".join([*lines, *_skip_advice(missing, plan, command, rerun)])
+    if fields.get(CAN_FINISH) is True:
+        finishing = [f"To let the branch finish: {command}", f"To give up its work instead: lh runs cancel {run}"]
+        return "\n".join([*lines, *finishing])
     # `versions` is a text that names the version of the run and the latest version. It is empty if no choice is needed.
     if versions := staying_runs(plan_in(history, force=True) or plan):
         lines.append(f"{versions} To rescue it with its own version: {command}")

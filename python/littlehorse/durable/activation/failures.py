@@ -8,7 +8,7 @@ from typing import Any
 
 from littlehorse._connection.admin.workflow_activation_pb2 import OperationOutcome
 from littlehorse._definitions.missing_results import MissingResult, Remedy
-from littlehorse._definitions.spec_extensions import SKIPPED_RESULT, TASK_FRAMES, WORKFLOW_FRAMES
+from littlehorse._definitions.spec_extensions import CAN_FINISH, SKIPPED_RESULT, TASK_FRAMES, WORKFLOW_FRAMES
 from littlehorse._values.libraries import EXPIRED_ROW_ADVICE, EXPIRED_ROW_ERROR
 from littlehorse.durable.activation.exceptions import ExceptionReader
 from littlehorse.durable.activation.masks import MASKED_FAILURE, Masks
@@ -37,6 +37,15 @@ class SkipFault(Fault):
         lack = f"'{variable}' has no value. {_SKIP_ADVICE[remedy]}"
         super().__init__(f"{step} was skipped, so {lack if variable else 'it has no result. A rescue retries it'}")
         self.missing = MissingResult(remedy, variable)
+
+
+class UnfinishedBranchFault(Fault):
+    """The error of a run whose end would cancel a branch or a handler with work left (03/E-7504, E-7508)."""
+
+    def __init__(self, text: str, *, can_finish: bool) -> None:
+        super().__init__(text)
+        self.can_finish = can_finish
+        """Whether a rescue with the same version lets the branch finish."""
 
 
 def exception_of(outcome: OperationOutcome, form: str | None, program: Program) -> BaseException:
@@ -88,6 +97,8 @@ def failure_data(error: BaseException, masks: Masks | None = None) -> tuple[dict
         failure["text"] += f". {EXPIRED_ROW_ADVICE}"
     if isinstance(error, SkipFault):
         failure["fields"][SKIPPED_RESULT] = error.missing._asdict()
+    elif isinstance(error, UnfinishedBranchFault):  # it has the name of other errors of the code, as no value is wrong
+        failure |= {"name": "TASK_FAILURE", "fields": {CAN_FINISH: error.can_finish}}
     elif not isinstance(error, Fault):
         has_causes = masks is None or not any(map(masks.hides_error, related(error, set(), has_contexts=True)))
         failure["fields"] = fields_of(error, failure["fields"], has_causes=has_causes)

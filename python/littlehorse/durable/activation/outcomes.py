@@ -327,9 +327,10 @@ class Delivery:
         loop.wind_down(spares_work=True, guard=guard)
         for task, event in handlers.items():
             if task.cancelled() and event and not event.startswith(REQUEST_PREFIX):  # a request gets its reply
-                raise Fault(
+                raise failures.UnfinishedBranchFault(
                     f"The workflow has returned while its handler of the event {event.partition('/')[0]} still waits: "
-                    "put `await finish_handlers()` before its end. A rescue lets the handler finish"
+                    "put `await finish_handlers()` before its end. A rescue lets the handler finish",
+                    can_finish=True,
                 )
 
     def start(self) -> None:

@@ -18,7 +18,6 @@ from littlehorse._connection.admin.admin_pb2 import InboxTask, WfRunHistory
 from littlehorse._connection.admin.scheduled_time import origin_text
 from littlehorse._connection.reads import ABSENT_CODES, UNIMPLEMENTED, find, ignoring
 from littlehorse._connection.rpc_table import RPC
-from littlehorse._definitions.missing_results import MissingResult
 from littlehorse._definitions.spec_extensions import ACTIVATION_NODE
 from littlehorse._operations.correct.effects import describe_tasks
 from littlehorse._operations.holds import list_holds
@@ -37,7 +36,7 @@ from littlehorse._runs.story.checkpoints import fetch_checkpoints
 from littlehorse._runs.story.failure_trace import failure_traceback
 from littlehorse._runs.story.inputs import RunInputs, fetch_inputs
 from littlehorse._runs.story.outcome import root_failure
-from littlehorse._runs.story.run_data import fetch_missing_result
+from littlehorse._runs.story.run_data import fetch_exception_fields
 from littlehorse._text.run_ids import run_id_of, run_name
 from littlehorse._values.readers.durations import duration_text
 from littlehorse._values.readers.timestamps import from_milliseconds
@@ -95,20 +94,20 @@ def describe_wf_run(connection: Connection, arguments: argparse.Namespace) -> Co
         notes: list[str] = []
     else:
         steps, notes = _threads(data, story, has_all_steps=arguments.all)
-    missing = _missing_result(connection, story)
-    notes = _notes(story, history, [*notes, data.omissions] if data.forbidden else notes, missing)
+    fields = _original_fields(connection, story)
+    notes = _notes(story, history, [*notes, data.omissions] if data.forbidden else notes, fields)
     notes += _holds(connection, story)
     signatures = _signatures(story, read_run_signatures(connection.call, data.user_tasks, history))
     blocks: list[Block] = [head, *source, *steps, *_corrections(history), *signatures]
     return CommandResult(_messages(data), blocks, "\n".join(notes))
 
 
-def _missing_result(connection: Connection, story: Story) -> MissingResult | None:
-    """Returns the result of a skipped step for lack of which the run has failed, or one of its descendants."""
+def _original_fields(connection: Connection, story: Story) -> dict[str, object]:
+    """Returns the fields of the error with which the run has failed, or one of its descendants."""
     if story.status == "ERROR" and (origin := story.outcome.original.run):
         with ignoring(*ABSENT_CODES):
-            return fetch_missing_result(connection.call, run_id_of(origin))
-    return None
+            return fetch_exception_fields(connection.call, run_id_of(origin))
+    return {}
 
 
 def _holds(connection: Connection, story: Story) -> list[str]:
@@ -163,7 +162,7 @@ def _threads(data: RunData, story: Story, *, has_all_steps: bool) -> tuple[list[
     return blocks, notes
 
 
-def _notes(story: Story, history: WfRunHistory, about_steps: list[str], missing: MissingResult | None) -> list[str]:
+def _notes(story: Story, history: WfRunHistory, about_steps: list[str], fields: dict[str, object]) -> list[str]:
     """Returns the sentences at the end."""
     notes = list(about_steps)
     if history.HasField("origin"):
@@ -186,7 +185,7 @@ def _notes(story: Story, history: WfRunHistory, about_steps: list[str], missing:
         has_failed=has_failed,
         is_python=story.program is not None,
         is_of_cleanup=story.outcome.is_of_cleanup,
-        missing=missing,
+        fields=fields,
     )
     if advice:
         notes.append(advice)
