@@ -1,4 +1,4 @@
-"""A run completes only if its end cancels no member of a pool that has work left (03/E-7508)."""
+"""A run completes only if its end cancels no branch that has work left (03/E-7508)."""
 
 import asyncio
 import selectors
@@ -140,7 +140,7 @@ for _ in range(3):
 
 
 def test_a_reminder_that_is_not_cancelled_fails_the_run(load: Load) -> None:
-    with pytest.raises(Failed, match=r"the branch slowly .* sleeps before a step: await it, or cancel it"):
+    with pytest.raises(Failed, match=r"the branch slowly .* waits before a step: await it, or cancel it"):
         simulate(load('start(beating()); start(slowly("reminder")); await asyncio.sleep(1)').main)
 
 

@@ -32,6 +32,11 @@ def with_checks(namespace: dict[str, object]) -> Iterator[tuple[object, object]]
             yield value, checked
 
 
+def without_checks(value: object) -> object:
+    """Returns the function that `with_checks` has replaced by a value, or else that value."""
+    return vars(value)["__wrapped__"] if type(value) is FunctionType and value.__globals__ is globals() else value
+
+
 def _in_wrong_branch(text: str) -> BaseException:
     return Fault(text) if scope.host.forbids_losses else RuntimeError(text)
 

@@ -47,7 +47,7 @@ class Notes(TypedDict, total=False):
     awaits_handlers: bool
     """The workflow function has returned after a rescue, so its handlers may run to their end (03/E-7504)."""
     awaits_pools: bool
-    """Likewise for the branches of pools that have work left (03/E-7508)."""
+    """Likewise for the branches that have work left (03/E-7508)."""
     entered: dict[str, str]
     """For each class of context managers that may hold something of a process: the process and the id of the run that
     have last waited inside one (03/E-6430)."""

@@ -19,6 +19,7 @@ from collections.abc import Iterable, Iterator
 from types import CellType, FunctionType, MemberDescriptorType, MethodType, ModuleType
 from typing import Any, NamedTuple
 
+from littlehorse.durable.activation.checked_calls import without_checks
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.format.functions import STEP_NAME
 from littlehorse.durable.format.handlers import Blocks, blocks_of
@@ -50,9 +51,9 @@ class Effect(NamedTuple):
     """Something that code may do."""
 
     kind: str
-    """One of `_KINDS`, "discard" for a `get` whose result is ignored, "release", "cancel" or "step"."""
+    """One of `_KINDS`, "discard" for a `get` whose result is ignored, "cancel" or "step"."""
     subject: Any = None
-    """The queue, or None if the code chooses it later. For "release" a class."""
+    """The queue, or None if the code chooses it later."""
     is_own: bool = True
     """False if it may take place in another branch, as in the argument of `create_task`."""
 
@@ -109,7 +110,7 @@ def value_of(node: ast.AST, names: Names) -> Any:
         case ast.Constant(value):
             return value
         case ast.Name(name):
-            return names.get(name)
+            return without_checks(names.get(name))
         case ast.Attribute(base, name) if (owner := value_of(base, names)) is not None:
             return attribute(owner, name)
         case ast.Subscript(base, index):
@@ -199,8 +200,6 @@ class _Reader:
                 self.effects.add(STEP)
             case ast.Attribute(attr="cancel"):
                 self.effects.add(Effect("cancel"))
-            case ast.Attribute(receiver, "release"):
-                self.effects.add(Effect("release", type(value_of(receiver, names))))
             case ast.Attribute(receiver, name) if name in _KINDS:
                 kind = "discard" if _KINDS[name] == "get" and node in self._discarded else _KINDS[name]
                 if (queue := value_of(receiver, names)) is None or is_queue(queue):

@@ -35,7 +35,7 @@ OUTPUT: Place = "the arguments of steps and of `put`"
 
 COLLECTIONS = (list, dict, set, deque, bytearray)
 
-_REMOVALS = frozenset(("clear", "pop", "popleft", "popitem", "remove", "heappop", "truncate"))
+REMOVALS = frozenset(("clear", "pop", "popleft", "popitem", "remove", "heappop", "truncate"))
 
 
 @dataclass
@@ -66,7 +66,7 @@ def places_of(variable: Place, value: object) -> set[Place]:
     return {variable, id(value)} if isinstance(value, COLLECTIONS) else {variable}
 
 
-def _is_reset(value: ast.expr) -> bool:
+def is_reset(value: ast.expr) -> bool:
     """Returns whether an assignment of this value empties a variable, or leaves only a part of it."""
     match unwrapped(value):
         case ast.Constant(constant):
@@ -217,7 +217,7 @@ class Flows:
         elif isinstance(target, ast.Name):
             self._wholes[next(iter(places))] |= self._wholes_of(value, scope)
         self._write(places, sources, scope)
-        if _is_reset(value):
+        if is_reset(value):
             if not isinstance(value, ast.Constant) or isinstance(target, ast.Name):
                 scope.use.empties.update(places)
             elif isinstance(target, ast.Attribute):  # a flag or a count does not empty what it is a part of
@@ -305,7 +305,7 @@ class Flows:
                     callee, values, lambda *ways: [given.get(it, set()) for it in ways], scope, is_awaited
                 )
             return self._follow(callee, {}, lambda *_: [found], scope, is_awaited)
-        if name in _REMOVALS and (holder := _receiver_of(call, scope)) is not None:
+        if name in REMOVALS and (holder := _receiver_of(call, scope)) is not None:
             scope.use.empties.update(self._changed(holder, scope))
         functions = [value_of(it, scope.names) for it in operands]  # as in `map(send, batch)`
         is_put = name in ("put", "put_nowait") and (receiver is None or any(receiver is it for it in self._queues))

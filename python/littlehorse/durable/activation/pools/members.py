@@ -1,4 +1,4 @@
-"""Decides whether a branch is a member of a pool that has work left (03/E-7508).
+"""Decides whether a branch has work left (03/E-7508).
 
 A queue is *served* if a remaining branch takes its items. No item of such a queue may be on its way to a step:
 
@@ -8,8 +8,8 @@ A queue is *served* if a remaining branch takes its items. No item of such a que
 | is in the queue | takes or finishes the items of that queue |
 | has been taken | is in the middle of it, or holds it in a variable (`held_items.py`) |
 
-A branch that holds or awaits a semaphore or a lock, or is a call of `each`, has work left if it has a step to execute
-before it ends. So has any branch that sleeps before a certain step (`deferred_steps.py`).
+Apart from these items, any branch has work left if it may still execute a step (`later_steps.py`), unless its `gather`
+has failed.
 """
 
 from __future__ import annotations
@@ -17,24 +17,22 @@ from __future__ import annotations
 import ast
 import enum
 import functools
+import itertools
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from types import CodeType
 from typing import Any, NamedTuple
 
-from littlehorse.durable.activation.pools.deferred_steps import has_deferred_step, is_sleeping
 from littlehorse.durable.activation.pools.effects import STEP, Effect, effects_of_calls, is_queue, queues_in
 from littlehorse.durable.activation.pools.held_items import HeldItems, Statements
+from littlehorse.durable.activation.pools.later_steps import LaterStep, LaterSteps
 from littlehorse.durable.activation.pools.paths import Paths, is_exit, is_return
 from littlehorse.durable.activation.program import Program
-from littlehorse.durable.activation.repairs import dependants, exit_methods
+from littlehorse.durable.activation.repairs import dependants
 from littlehorse.durable.activation.steps import frames_of
-from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.futures import Future, Task
 from littlehorse.durable.machine.loop import Handle, Loop
 from littlehorse.durable.machine.operations import DEADLINE
-
-_LIMITS = frozenset(("Lock", "Semaphore"))
 
 
 class Remainder(enum.Enum):
@@ -43,8 +41,7 @@ class Remainder(enum.Enum):
     PUTS = "may still put items on a queue"
     ITEMS = "has unfinished items of a queue"
     BATCH = "holds items that it has not passed on"
-    TURN = "has work left"
-    STEP = "sleeps before a step"
+    STEP = "waits before a step"
 
 
 class Work(NamedTuple):
@@ -84,9 +81,9 @@ class Pools:
         self._loop = loop
         self.member = functools.cache(lambda branch: _Member(self, branch))
 
-    def work_of(self, branches: Iterable[Task]) -> dict[Task, Work]:
-        """Returns the work that some branches have left."""
-        return {branch: work for branch in branches if (work := self.member(branch).work()) is not None}
+    def work_of(self, branches: Iterable[Task]) -> Iterator[Work]:
+        """Yields the work that some branches have left."""
+        return (work for branch in branches if (work := self.member(branch).work()) is not None)
 
     def may_get_work(self, branch: Task) -> bool:
         """Returns whether another branch may feed a queue that a branch serves, or fill a batch that it flushes."""
@@ -95,6 +92,16 @@ class Pools:
         if queues := self.member(branch).served_queues:
             return any(it is not branch for queue in (*queues, None) for it in self._feeders.get(queue, ()))
         return self.held.is_flushing(branch)
+
+    def may_release_step(self, branch: Task) -> bool:
+        """Returns whether a branch may wake another one that has a step left, or open its guard."""
+        return self.later_steps.changes_anything(branch) and any(it is not branch for it in self._first_with_steps)
+
+    @functools.cached_property
+    def _first_with_steps(self) -> list[Task]:
+        """Up to two branches that have a step left, so that one of them differs from any given branch."""
+        branches = (it for it in self._loop.tasks.values() if not it.cancels and self.member(it).later_step is not None)
+        return list(itertools.islice(branches, 2))
 
     @functools.cached_property
     def _feeders(self) -> dict[Any, list[Task]]:
@@ -123,6 +130,11 @@ class Pools:
         deadlines = (it for it in self._loop.operations.values() if it.kind == DEADLINE)
         return [handle for it in deadlines for handle in it.callbacks if isinstance(handle, Handle)]
 
+    @functools.cached_property
+    def later_steps(self) -> LaterSteps:
+        """The steps that they may still execute."""
+        return LaterSteps(self.program, self._loop, self.timers)
+
     def is_fed_by(self, effects: Iterable[Effect]) -> bool:
         """Returns whether some effects may put an item on a served queue."""
         return any(it.kind == "put" and (it.subject is None or it.subject in self.served_queues) for it in effects)
@@ -143,14 +155,17 @@ class _Member:
 
     def work(self) -> Work | None:
         """Returns the work that it has left, if any."""
-        if not self.calls:
-            return None
-        if self._pool.served_queues and (work := self._taken_work() or self._future_work()):
+        if self.calls and self._pool.served_queues and (work := self._taken_work() or self._future_work()):
             return work
-        if self._has_turn_left():
-            return self._described(Remainder.TURN)
-        is_forgotten = is_sleeping(self._branch) and not any(map(_is_ended_gather, above(self._branch)))
-        return self._described(Remainder.STEP) if is_forgotten and has_deferred_step(self.calls) else None
+        step = self.later_step
+        return None if step is None else self._described(Remainder.STEP, is_endless=step.is_endless)
+
+    @functools.cached_property
+    def later_step(self) -> LaterStep | None:
+        """The step that it may still execute, apart from those for the items of its queues."""
+        if any(map(_is_ended_gather, above(self._branch))):
+            return None
+        return self._pool.later_steps.of(self._branch, serves_queue=bool(self.served_queues))
 
     def _queues(self, *kinds: str) -> set[Any]:
         return {it.subject for it in self.effects if it.kind in kinds and it.is_own}
@@ -178,7 +193,7 @@ class _Member:
         return False
 
     def _described(self, kind: Remainder, **details: Any) -> Work:
-        frame = self.calls[0].frame
+        frame = self.calls[0].frame if self.calls else self._frames[0]
         return Work(self._branch, frame.step.__code__, frame.pc or 0, kind, **details)
 
     @functools.cached_property
@@ -234,19 +249,7 @@ class _Member:
                 break
         return found
 
-    def _has_turn_left(self) -> bool:
-        """Returns whether it takes turns with other branches, and has a step to execute before it ends."""
-        if (cells := self._frames[0].cells()).keys() >= {"_pool_", "started", "listed"}:
-            if cells["started"].cell_contents < len(cells["listed"].cell_contents):
-                return True
-        elif not (any(map(_uses_limit, self._frames)) or any(map(_releases, self.calls))):
-            return False
-        return self._can_end() and self._has_step_ahead()
-
-    def _can_end(self) -> bool:
-        return all(any(map(is_return, call.ahead())) for call in self.calls)
-
-    def _has_step_ahead(self, queue: object = None) -> bool:
+    def _has_step_ahead(self, queue: object) -> bool:
         """Returns whether it is in a step, or may reach one before it ends or turns to a queue again.
 
         Passing an item on and finishing it count as steps.
@@ -256,7 +259,7 @@ class _Member:
             return True
         if STEP in innermost.effects([innermost.waiting]):
             return True
-        finishing = {Effect("task_done", queue)} if queue is not None else set()
+        finishing = {Effect("task_done", queue)}
         if any(finishing & call.effects(call.cleanup([call.site])) for call in self.calls):
             return True
         for call in reversed(self.calls):
@@ -282,18 +285,4 @@ def _has_taken(queue: Any) -> bool:
 def _turns_to(queue: object, call: Paths, statement: ast.stmt) -> bool:
     """Returns whether a statement takes an item from a queue, or asks whether there is one."""
     uses = (it.subject for it in call.effects([statement]) if it.kind in ("get", "test") and it.is_own)
-    return queue is not None and any(subject in (queue, None) for subject in uses)
-
-
-def _uses_limit(frame: Frame) -> bool:
-    """Returns whether a frame waits for a semaphore or a lock, or is inside the `async with` of one."""
-    owners = (method.__self__ for method in exit_methods(frame) if method.__qualname__ == "_Acquirable.__aexit__")
-    return frame.step.__code__.co_qualname.startswith(("Lock.acquire.", "Semaphore.acquire.")) or any(
-        cls.__name__ in _LIMITS for owner in owners for cls in type(owner).__mro__
-    )
-
-
-def _releases(call: Paths) -> bool:
-    """Returns whether a frame is inside a `try` whose `finally` block releases a semaphore or a lock."""
-    limits = (it.subject for it in call.effects(call.cleanup([call.site])) if it.kind == "release")
-    return any(cls.__name__ in _LIMITS for limit in limits for cls in limit.__mro__)
+    return any(subject in (queue, None) for subject in uses)

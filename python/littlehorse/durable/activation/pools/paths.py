@@ -184,6 +184,14 @@ def statements_after(statement: ast.stmt, blocks: Blocks) -> list[ast.stmt]:
     return found[1:]
 
 
+def successors_of(block: Sequence[ast.stmt]) -> Iterator[int]:
+    """Yields the blocks that may follow a block, including the handlers that it opens."""
+    for statement in block:
+        yield from _successors(statement, catches=True)
+        if isinstance(statement, ast.Return):
+            break
+
+
 def _assigned(statement: ast.stmt) -> dict[str, ast.expr]:
     """Returns the expressions that a statement assigns to hidden variables."""
     found = {}

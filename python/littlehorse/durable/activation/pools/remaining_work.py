@@ -1,17 +1,17 @@
-"""Fails a run whose end would cancel a member of a pool that has work left (03/E-7508).
+"""Fails a run whose end would cancel a branch that has work left (03/E-7508).
 
-The end of the workflow function cancels the branches that sleep or wait, which suits a heartbeat. But work
-that the code has handed to a pool would be lost. While other branches remain, a branch with such work is left alone,
-because they may finish that work, and so is a branch to which they may give some. After a rescue, nothing is cancelled
-until the work is done, as in `await queue.join()`.
+The end of the workflow function cancels the branches that sleep or wait, which suits a heartbeat. But their later steps
+would be lost, and so would the items of their queues. While other branches remain, a branch with such work is left
+alone, because they may finish that work. So is a branch to which they may give some, or on which theirs may depend.
+After a rescue, nothing is cancelled until the work is done, as in `await queue.join()`.
 """
 
 from __future__ import annotations
 
 from pathlib import PurePath
 
+from littlehorse.durable.activation.failures import UnfinishedBranchFault
 from littlehorse.durable.activation.losses import unread_failure, unread_failures
-from littlehorse.durable.activation.pools.deferred_steps import is_sleeping
 from littlehorse.durable.activation.pools.members import Pools, Remainder, Work, above
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.machine.futures import Task
@@ -35,21 +35,21 @@ class PoolGuard:
     def select(self, branches: list[Task]) -> list[Task]:
         """Returns those of some branches that may be cancelled now."""
         loop, program = self._state.loop, self._state.program
-        if not (
-            program.mentions("_Waiters") or program.mentions("_pool_") or any(map(is_sleeping, loop.tasks.values()))
-        ):
-            return branches
         is_patient = self._is_rescued or "awaits_pools" in self._state.notes
         # A cancelled branch passes its CancelledError on to those that await it.
         chains = {branch: above(branch) for branch in branches}
         affected = loop.tasks.values() if is_patient else dict.fromkeys(it for chain in chains.values() for it in chain)
         examined = [it for it in affected if isinstance(it, Task) and not it.cancels and not it.done()]
-        work = (pools := Pools(program, loop)).work_of(examined)
+        self._can_finish = any(operation.kind != HANDLE for operation in loop.operations.values())
+        work = {}
+        for found in (pools := Pools(program, loop)).work_of(examined):
+            work[found.branch] = found
+            self._can_finish &= not found.is_endless
+            if self._can_finish and "awaits_pools" in self._state.notes:  # one is reason enough to go on waiting
+                break
         if work and (failed := unread_failures(loop)):  # a rescue must retry the step of that worker
             self.halting_error = unread_failure(failed[0])
             return []
-        self._can_finish = any(operation.kind != HANDLE for operation in loop.operations.values())
-        self._can_finish &= not any(it.is_endless for it in work.values())
         if work and is_patient and self._can_finish:
             self._state.notes["awaits_pools"] = True
             return []
@@ -57,7 +57,8 @@ class PoolGuard:
         if (len(branches) < len(loop.tasks) and not is_fed) or any(map(shields_of, branches)):
             kept = set(work)
             if any(isinstance(it.waiter, Operation) for it in loop.tasks.values() if it not in chains):
-                kept.update(filter(pools.may_get_work, examined))
+                idle = [it for it in examined if it not in work]
+                kept.update(it for it in idle if pools.may_get_work(it) or pools.may_release_step(it))
             return [branch for branch in branches if kept.isdisjoint(chains[branch])]
         self._lost = list(work.values())
         return branches
@@ -77,11 +78,13 @@ def _is_taken_over(work: Work) -> bool:
 
 
 def _fault(work: Work, line: int | None, can_finish: bool) -> Fault:
-    branch = f"the branch {work.code.co_name} ({PurePath(work.code.co_filename).name}:{line})"
+    place = f" ({PurePath(work.code.co_filename).name}:{line})" if line else ""
+    branch = f"the branch {work.code.co_name}{place}"
     state = f"{work.kind.value}, in `{work.variable}`" if work.variable else work.kind.value
     remedy = "await it, or cancel it"
     if work.kind is Remainder.ITEMS:
         remedy += ", or put `await queue.join()` before the end and `queue.task_done()` after each item"
     rescue = "A rescue lets the branch finish" if can_finish else "Then rescue the run with `--migrate`"
     text = f"The workflow has ended while {branch} {state}: {remedy}. {rescue}"
-    return Fault(text).with_traceback(scope.host.traceback(work.code, work.pc, None))
+    fault = UnfinishedBranchFault(text, can_finish=can_finish)
+    return fault.with_traceback(scope.host.traceback(work.code, work.pc, None))
