@@ -145,6 +145,11 @@ async def hold():
         await send("released")
 asyncio.create_task(hold())""",
     "heartbeat": "asyncio.create_task(beating())\nawait other()",
+    "listener": """
+async def listen():
+    while True:
+        await send(await receive("item", str))
+asyncio.create_task(listen())""",
     "no sleep": 'asyncio.create_task(send("a"))',
     "sleep after the step": """
 async def rest():
@@ -202,6 +207,14 @@ def test_a_handler_must_not_drop_a_branch(tmp_path: Path) -> None:
     )
     (error,) = module_of(HELPERS + main_with(body), tmp_path).main.compile().forgotten_awaits
     assert "the branch slowly(item) waits" in str(error)
+
+
+def test_a_step_after_an_event_must_not_be_dropped(tmp_path: Path) -> None:
+    body = (
+        'async def ship():\n    if await receive("paid", bool):\n        await send("a")\nasyncio.create_task(ship())'
+    )
+    (error,) = module_of(HELPERS + main_with(body), tmp_path).main.compile().forgotten_awaits
+    assert "the branch ship() waits" in str(error)
 
 
 def test_a_step_after_a_form_must_not_be_dropped(tmp_path: Path) -> None:

@@ -4,7 +4,8 @@
     await ask(Approval, group="sales")
 
 The return cancels a sleeping branch. That suits a reminder, but nothing tells a reminder from forgotten work. So the
-code must say which it is, by cancelling the branch or by awaiting it.
+code must say which it is, by cancelling the branch or by awaiting it. This check refuses only what the source shows.
+The end of each run decides the other cases from its values (`activation/pools/later_steps.py`).
 """
 
 from __future__ import annotations
@@ -147,7 +148,7 @@ class _Reader:
         inner = self.read_all(children(node, OUTER_FIELDS[type(node)]))
         match node:
             case ast.Await(operand):
-                return inner.then(self._read_awaited(operand))
+                return inner.then(self._read_awaited(operand)).beside(Summary(is_disarmed=self._tests_flag(operand)))
             case ast.Call():
                 return inner.then(self._read_call(node))
             case ast.Return():
@@ -200,12 +201,10 @@ class _Reader:
             return self._read_awaited(arguments[0])
         if value is asyncio.sleep:
             return Summary(sleeps=not (arguments and static_value(arguments[0]) == 0))
-        if value is ask or value is ask_signed:  # the return cancels a form like a sleep
-            return Summary(has_step=True, sleeps=True)
+        if value is ask or value is ask_signed or value is receive:  # the return cancels these like a sleep
+            return Summary(has_step=value is not receive, sleeps=True)
         if isinstance(value, TaskDefinition | WorkflowDefinition) or value is emit or value is send_event:
             return Summary(has_step=True)
-        if value is receive:
-            return NOTHING
         function = self._function_of(callee)
         return self._read_function(function) if isinstance(function, ast.AsyncFunctionDef) else JOIN
 
