@@ -71,6 +71,8 @@ class Fleet:
         is_older = self._mode is Mode.ALTERNATING and self._count % 3 == 0  # earlier releases store garbage
         with mock.patch.object(heap, "SHORT_LIVED", ()) if is_older else nullcontext():
             result = run_to_end(execution.activate_in_stages(state, request, pauses=self._count % 2 == 0))
+        if result.HasField("failure"):  # its changes are discarded
+            del self._states[worker]
         if result.HasField("change"):
             self.changes = self.changes if result.change.base else []
             self.changes.append(result.change)
