@@ -10,12 +10,15 @@ import pytest
 from littlehorse.client.starts.workflow_call import inputs_of_call
 from littlehorse.durable import each, task, until, workflow
 from littlehorse.durable.activation import steps
+from littlehorse.durable.activation.pools.effects import contents
+from littlehorse.durable.machine.futures import Task
+from littlehorse.durable.machine.scope import scope
 from littlehorse.exceptions import LHTaskException
 from tests.durable.simulated import runs
 from tests.durable.simulated.reference import in_cpython
 from tests.durable.simulated.runs import Failed, SimulatedRun, simulate
 from tests.durable.simulated.schedule import Open, Schedule
-from tests.durable.simulated.unread_failures import UnreadFailures
+from tests.durable.simulated.unread_failures import UnreadFailures, watched
 from tests.durable.simulated.workers import Mode
 
 CALLS: list[tuple[int, int]] = []
@@ -88,6 +91,7 @@ async def child(name: str) -> None:
 async def execute(plan: list[Any], slots: asyncio.Semaphore) -> None:
     """Executes a plan, which is a kind of statement, a name or a number, and further plans."""
     kind, detail, *parts = plan
+    plan[1] = None  # tells `DroppedParts` that it has begun
     calls = (execute(part, slots) for part in parts)
     if kind in ("call", "blocking", "child"):
         await {"call": call, "blocking": blocking_call, "child": child}[kind](detail)
@@ -194,17 +198,43 @@ def random_plan(draw: random.Random, numbers: Any, depth: int = 0) -> list[Any]:
     return [kind, draw.randint(2, 4), *(random_plan(draw, numbers, depth + 1) for _ in range(draw.randint(2, 3)))]
 
 
-def leaves_pool_behind(plan: list[Any], is_in_background: bool = False) -> bool:
-    """Returns whether a plan has an `each` or a lock in a branch that can outlast the wait for it."""
-    kind, _, *parts = plan
-    if is_in_background and kind in ("each", "lock"):
-        return True
-    return any(leaves_pool_behind(it, is_in_background or kind in ("background", "gather")) for it in parts)
+class DroppedParts:
+    """Predicts whether the end of a run must fail it, from the plans of the branches that it cancels (03/E-7508)."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch, unread: UnreadFailures) -> None:
+        self.has_any = False
+        self._unread = unread
+        monkeypatch.setattr(Task, "cancel", watched(Task.cancel, self._on_cancelled, planned.name))
+
+    def _on_cancelled(self, branch: Task, *_: object) -> None:
+        main = scope.loop.main
+        is_by_end = main is not None and main.done() and scope.task is None and scope.callback is None
+        if is_by_end and not (self._unread.is_cancelled or branch.cancelling() or self._is_given_up(branch)):
+            failures = (it["failures"] for it in variables_of(branch, "each"))
+            for call in variables_of(branch, "execute"):
+                # A cancellation executes the second part of "finally", and an `each` starts nothing after a failure.
+                if call["kind"] != "finally" and not (call["kind"] == "each" and next(failures)):
+                    self.has_any |= any(detail is not None for _, detail, *_ in call["parts"])
+
+    def _is_given_up(self, branch: Task) -> bool:
+        """Returns whether a branch belongs to a `gather` that has failed, or such a branch waits for it."""
+        own = [call["plan"] for call in variables_of(branch, "execute")][:1]
+        return branch.get_name() in self._unread.ended_gatherings or any(
+            self._is_given_up(other)
+            for other in scope.loop.tasks.values()
+            for call in variables_of(other, "execute")
+            if other is not branch and any(part is plan for part in call.get("parts", ()) for plan in own)
+        )
+
+
+def variables_of(branch: Task, function: str) -> list[dict[str, Any]]:
+    """Returns the variables of the calls of a function in which a branch waits, outermost first."""
+    return [contents(frame.cells().items()) for frame in steps.frames_of(branch) if frame.__name__ == function]
 
 
 @pytest.mark.parametrize("seeds", [range(20), pytest.param(range(20, 200), marks=pytest.mark.slow)], ids=str)
 def test_any_plan_ends_and_repeats_nothing(monkeypatch: pytest.MonkeyPatch, seeds: range) -> None:
-    """03/E-1151, 03/E-7501, 03/E-8005: the simulated server also checks that no activation loses an outcome."""
+    """03/E-1151, 03/E-7501, 03/E-7508, 03/E-8005: the simulated server also checks that no outcome is lost."""
     monkeypatch.setattr(runs, "Schedule", Crowded)
     for seed in seeds:
         draw, mode = random.Random(seed), Mode.RELOADED if seed % 4 == 0 else Mode.CACHED
@@ -215,13 +245,14 @@ def test_any_plan_ends_and_repeats_nothing(monkeypatch: pytest.MonkeyPatch, seed
         run, failure = SimulatedRun(planned, mode, seed, cancelled_at=cancelled_at), None
         with monkeypatch.context() as patches:
             unread = UnreadFailures(patches, planned.name)
+            dropped = DroppedParts(patches, unread)
             try:
                 run.run(inputs_of_call(planned, (plan,), {}))
             except Failed as failed:
                 failure = failed.failure
         assert len(NAMES) == len(set(NAMES)), seed
-        if failure is not None and failure["text"].startswith("The workflow has ended while the branch"):
-            assert leaves_pool_behind(plan), seed  # 03/E-7508
+        assert dropped.has_any == (failure is not None and "has ended while the branch" in failure["text"]), seed
+        if dropped.has_any:
             assert not unread.errors(), seed
             continue
         # The workflow catches all that it awaits, so only its cancellation or an unread error can end it otherwise.

@@ -36,7 +36,7 @@ class UnreadFailures:
         self._cancelled_at: dict[int, int] = {}
         self._run_cancelled_at: int | None = None
         self._branches_before_cleanup = 0
-        self._ended_gatherings: set[str] = set()
+        self.ended_gatherings: set[str] = set()
         self._winners: list[tuple[str, object]] = []
         self._losers: list[tuple[tuple[str, object], BaseException]] = []
         """Each race is given by its name and by an object of the activation in which the branch has ended."""
@@ -46,7 +46,7 @@ class UnreadFailures:
             (Task, "cancel", self._on_cancelled),
             (Task, "_end", self._on_ended),
         ):
-            monkeypatch.setattr(cls, name, _watched(getattr(cls, name), watch, workflow))
+            monkeypatch.setattr(cls, name, watched(getattr(cls, name), watch, workflow))
 
     def _on_settled(self, operation: Operation, state: str, value: object, error: BaseException | None) -> None:
         if error is not None:
@@ -72,9 +72,9 @@ class UnreadFailures:
                 vars(touch(it))["raised_at"] = self._timed_out_at[task.branch]
         if name.startswith("gather"):
             # A `gather` raises its first error. It drops the later ones, which matters after a cancellation.
-            errors = errors if is_cancelled and name in self._ended_gatherings else []
+            errors = errors if is_cancelled and name in self.ended_gatherings else []
             if error is not None or state == "cancelled":
-                self._ended_gatherings.add(name)
+                self.ended_gatherings.add(name)
         elif is_cancelled and caught:  # a cancelled `each` raises no error
             errors = caught
         elif not name.startswith(("background", "race")):
@@ -117,7 +117,9 @@ class UnreadFailures:
         return any(name == won and moment is then for name, moment in races for won, then in self._winners)
 
 
-def _watched(method: Any, watch: Any, workflow: str) -> Any:
+def watched(method: Any, watch: Any, workflow: str) -> Any:
+    """Returns a method that first calls `watch` in the runs of a workflow."""
+
     def call(*arguments: Any) -> Any:
         if scope.host.program.signature.name == workflow:  # the runs of children have their own numbers
             watch(*arguments)
