@@ -1,6 +1,7 @@
 """A failure that `each` keeps from the workflow reaches it later, however the outcomes are batched."""
 
 import asyncio
+import contextlib
 import itertools
 import random
 from typing import Any
@@ -265,3 +266,24 @@ def test_any_plan_ends_and_repeats_nothing(monkeypatch: pytest.MonkeyPatch, seed
             )
         else:
             assert failure is None or unread.is_cancelled, seed
+
+
+@pytest.mark.parametrize(
+    ("kind", "left", "is_lost"),
+    [
+        ("background", ["sequence", 0, ["sleep", 5], *calls("ok")], True),
+        ("background", ["each", 1, ["sleep", 5], *calls("ok")], True),
+        ("background", ["sequence", 0, *calls("ok"), ["sleep", 5]], False),
+        ("background", ["finally", 0, ["sleep", 5], *calls("ok")], False),
+        ("gather", ["each", 1, ["sleep", 5], *calls("ok")], False),
+    ],
+)
+def test_a_plan_fails_only_for_a_dropped_part(
+    monkeypatch: pytest.MonkeyPatch, kind: str, left: list[Any], is_lost: bool
+) -> None:
+    """03/E-7508: few random plans leave a part behind."""
+    dropped = DroppedParts(monkeypatch, UnreadFailures(monkeypatch, planned.name))
+    first = ["sequence", 0, ["sleep", 1], *calls("outage" if kind == "gather" else "first")]
+    with pytest.raises(Failed, match="has ended while the branch") if is_lost else contextlib.nullcontext():
+        simulate(planned, [kind, 0, first, left])
+    assert dropped.has_any == is_lost
