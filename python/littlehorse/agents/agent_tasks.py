@@ -14,6 +14,7 @@ import re
 import uuid
 from abc import ABC, abstractmethod
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -163,9 +164,12 @@ class LoopPass(ABC):
         self.expected_output = ExpectedOutput(Any, "")
         self._history = history
         self._history_size = _size(history)
+        self._final: StoredConversation | None = None
+        """The conversation with which this task ends, once its size has been checked."""
 
     async def run(self, prompt: str, deps: Any) -> dict[str, Any]:
         """Returns the fields of the LoopState that say how the workflow continues."""
+        self._final = None
         try:
             return await self._outcome(prompt, deps)
         except JournalUnavailable, LHTaskException:
@@ -181,8 +185,10 @@ class LoopPass(ABC):
 
     def conversation(self) -> dict[str, Any]:
         """Returns the messages and the usage so far as JSON; the history if they are too large for the server."""
-        stored = self._stored()
-        return stored if self._fits(_size(stored)) else self._history
+        if self._final is not None:
+            return self._final
+        stored, size = _storable_with_size(self._current_conversation())
+        return stored if self._fits(size) else self._history
 
     async def run_loop(self, prompt: str, deps: Any) -> object:
         """Returns the output of the agent. Raises Suspended, or the exception of the loop."""
@@ -235,7 +241,7 @@ class LoopPass(ABC):
             outcome = {"is_done": True, **self._output(await self.run_loop(prompt, deps))}
         except Suspended as suspension:
             outcome = {"approvals": suspension.approvals}
-        self._check_size(_size(outcome))
+        self._final = self._checked_conversation(_size(outcome))
         return outcome
 
     def _output(self, output: Any) -> dict[str, object]:
@@ -252,14 +258,12 @@ class LoopPass(ABC):
             data = json_of(renamed)
         return {"output": _storable(data)}
 
-    def _stored(self) -> StoredConversation:
-        current = self._current_conversation()
-        stored: StoredConversation = current if _is_plainly_storable(current) else _storable(current)
+    def _checked_conversation(self, output_size: int) -> StoredConversation:
+        """Raises ConversationTooLarge."""
+        stored, size = _storable_with_size(self._current_conversation())
+        if not self._fits(size + output_size):
+            raise ConversationTooLarge("with the history and the output, it", self._history_size + size + output_size)
         return stored
-
-    def _check_size(self, output_size: int) -> None:
-        if not self._fits(size := _size(self._stored()) + output_size):
-            raise ConversationTooLarge("with the history and the output, it", self._history_size + size)
 
     def _fits(self, size: int) -> bool:
         """Returns whether a result of this size can be stored. The server stores it together with the history."""
@@ -316,13 +320,14 @@ def _size(value: Any) -> int:
     return len(json.dumps(value, ensure_ascii=False, separators=(",", ":")).encode())
 
 
-def _is_plainly_storable(value: object) -> bool:
-    """Returns whether `_storable` would surely change nothing. Each task checks the whole conversation."""
-    try:
-        text = json.dumps(value, ensure_ascii=False, allow_nan=False)
-    except ValueError:  # an infinity
-        return False
-    return sendable(text) == text and not _LONG_NUMBER.search(text)
+def _storable_with_size(conversation: StoredConversation) -> tuple[StoredConversation, int]:
+    """Each task returns the whole conversation, whose text usually shows that `_storable` would change nothing."""
+    with suppress(ValueError):  # an infinity
+        text = json.dumps(conversation, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+        if sendable(text) == text and not _LONG_NUMBER.search(text):
+            return conversation, len(text.encode())
+    stored = _storable(conversation)
+    return stored, _size(stored)
 
 
 def _storable(value: Any) -> Any:

@@ -36,21 +36,22 @@ class ResumePoints:
         self._task_count = TASKS_WITHOUT_POINT
         """The number of tasks at the latest try to record a point."""
         self._count = 0
-        self._state: Record | None = None
+        self.latest: Record | None = None
+        """The state of the latest point. Do not change it."""
         while (record := self._journal.records.get(f"resume/{self._count}")) is not None:
-            self._state, self._count = _patched(self._state, record["difference"]), self._count + 1
+            self.latest, self._count = _patched(self.latest, record["difference"]), self._count + 1
 
     async def restore(self) -> Record | None:
-        """Returns the state of the latest point, after giving the dependencies their changes. Do not change it."""
+        """Returns the state of the latest point, after giving the dependencies their changes."""
         record = self._journal.records.get(DEPS_KEY, {})
-        if self._state is None or ("deps" in record and PASSED not in record["deps"]):  # a rerun gets no secrets
+        if self.latest is None or ("deps" in record and PASSED not in record["deps"]):  # a rerun gets no secrets
             return None
         await self._recorder._restore(record)
-        return self._state
+        return self.latest
 
     async def give_up(self) -> NoReturn:
         """Ends a pass whose library has refused the restored state. The next pass replays the run."""
-        self._note(None, _difference(self._state, None))
+        self._note(None, _difference(self.latest, None))
         await self._recorder._steps.write("the recorded state does not fit this release, so the run is replayed")
         await self._recorder._steps.interrupt(Suspended([]))
 
@@ -64,7 +65,7 @@ class ResumePoints:
         assert self._first_deps is not None
         deps = self._recorder._deps_state
         change = change_since(self._first_deps, deps)
-        difference = _difference(self._state, state)
+        difference = _difference(self.latest, state)
         is_whole = "lost" not in change and not new_clients(self._first_deps, deps.difference(self._first_deps))
         if not is_whole or len(json.dumps([difference, change])) > POINT_BYTES_MAX:
             return
@@ -78,7 +79,7 @@ class ResumePoints:
 
     def _note(self, state: Record | None, difference: Record) -> None:
         self._journal.note(f"resume/{self._count}", {"difference": difference})
-        self._state, self._count = state, self._count + 1
+        self.latest, self._count = state, self._count + 1
 
 
 def _difference(old: Any, new: Any) -> Record:
@@ -94,7 +95,7 @@ def _difference(old: Any, new: Any) -> Record:
 
 def _is_same(old: object, new: object) -> bool:
     """Unlike `==`, this tells 1 from true, and notices the order of keys."""
-    return repr(old) == repr(new)
+    return old is new or (old == new and repr(old) == repr(new))
 
 
 def _patched(old: Any, difference: Record) -> Any:

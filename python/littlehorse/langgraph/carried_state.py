@@ -10,7 +10,6 @@ import json
 from typing import Any
 
 from langchain_core.messages import messages_from_dict
-from langgraph.checkpoint.base import CheckpointTuple
 from langgraph.checkpoint.serde.jsonplus import JsonPlusSerializer
 
 from littlehorse.agents.losses import Loss, dropped_as_before, report_losses
@@ -35,11 +34,6 @@ _WRITTEN = "written"
 
 _STRUCTURED_RESPONSE = "structured_response"
 """The result of an agent. If it were carried, a run without one would return that of the run before."""
-
-
-def is_carried(saved: CheckpointTuple) -> bool:
-    """Returns whether a checkpoint has only the state of an earlier run, so that the graph has yet to start."""
-    return saved.metadata.get("source") == "update"
 
 
 class CarriedState:

@@ -137,6 +137,16 @@ class JournalCheckpointer(BaseCheckpointSaver[int]):
         """See `aput_writes`."""
         self._loop.from_thread(self.aput_writes(*arguments, **options))
 
+    def has_begun(self) -> bool:
+        """Returns whether the graph has a checkpoint besides those with the state of an earlier run."""
+        latest = next(reversed(self._checkpoints[""].values()), None)
+        return latest is not None and self._metadata_of(latest).get("source") != "update"
+
+    def has_stopped_node(self) -> bool:
+        """Returns whether a node has been interrupted or has failed since the latest checkpoint of the graph."""
+        writes = self._writes[next(reversed(self._checkpoints[""]))]
+        return any(write.channel in (INTERRUPT, ERROR) for write in writes.values())
+
     def namespaces(self) -> list[str]:
         """Returns the graph and the subgraphs that keep their state from one call to the next."""
         return [name for name, known in self._checkpoints.items() if known and _keeps_state(name)]
@@ -184,11 +194,11 @@ class JournalCheckpointer(BaseCheckpointSaver[int]):
             return next(reversed(known), "")
         if own := [id for id, record in list(known.items()) if record["namespace"] == namespace]:
             return own[-1]
-        for id, record in reversed(list(known.items())):
-            _, metadata = self._loop.values.decode(record["checkpoint"], self.serde)
-            if _is_of_another_round(config, metadata):
-                return id
-        return ""
+        latest_first = reversed(list(known.values()))
+        return next((it["id"] for it in latest_first if _is_of_another_round(config, self._metadata_of(it))), "")
+
+    def _metadata_of(self, record: Record) -> Any:
+        return self._loop.values.decode_second(record["checkpoint"], self.serde)
 
     def _record_of(self, namespace: str, parent: str | None, checkpoint: Checkpoint, metadata: object) -> Record:
         record: Record = {"namespace": namespace, "id": checkpoint["id"], "parent": parent}

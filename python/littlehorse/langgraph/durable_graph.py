@@ -8,7 +8,6 @@ from typing import Any, Unpack
 
 from langchain_core.messages import BaseMessage
 from langchain_core.runnables import RunnableConfig
-from langgraph.checkpoint.serde.types import ERROR, INTERRUPT
 from langgraph.errors import is_invalid_resume
 from langgraph.pregel import Pregel
 from langgraph.types import Command
@@ -18,7 +17,7 @@ from littlehorse.agents.failures import Diverged, Unsupported
 from littlehorse.agents.followed_text import Streams, holds_text
 from littlehorse.agents.paths import recorder_of_node
 from littlehorse.agents.step_context import context_of_node
-from littlehorse.langgraph.carried_state import CarriedState, is_carried
+from littlehorse.langgraph.carried_state import CarriedState
 from littlehorse.langgraph.checkpointer import JournalCheckpointer
 from littlehorse.langgraph.followed_text import GraphText, Middleware
 from littlehorse.langgraph.interrupts import answer
@@ -91,16 +90,16 @@ class DurableGraph(DurableLoop):
         config: RunnableConfig = {"configurable": {"thread_id": loop._steps.journal.records["run"]["id"]}}
         messages = [*loop.messages, {"role": "user", "content": prompt}]
         start = self._input(prompt, loop.deps) if self._input else {"messages": messages}
-        if (first := checkpointer.get_tuple(config)) is None or is_carried(first):
+        if not checkpointer.has_begun():
             self._state.restore(loop, checkpointer, has_messages=self._input is not None)
         has_run, output, problem = False, None, ""
         text = GraphText(loop._steps.text, self._middleware)
         while True:
             loop._rewind()
-            if (saved := checkpointer.get_tuple(config)) is not None and not is_carried(saved):
+            if checkpointer.has_begun():
                 state = await graph.aget_state(config)
                 _keep_messages(loop, state.values)
-                if not state.tasks and any(each[1] in (INTERRUPT, ERROR) for each in saved.pending_writes or ()):
+                if not state.tasks and checkpointer.has_stopped_node():
                     raise Diverged("the graph no longer has the node at which the run has stopped")
                 if not state.tasks and has_run:
                     self._state.keep(loop, checkpointer, state.values)

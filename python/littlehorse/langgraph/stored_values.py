@@ -41,6 +41,10 @@ class StoredValues:
         """Returns the value."""
         return serde.loads_typed(("msgpack", ormsgpack.packb(self._unfold(encoded), option=_OPTIONS)))[0]
 
+    def decode_second(self, encoded: Any, serde: SerializerProtocol) -> Any:
+        """Returns the second item of a list of two, without the cost of the first."""
+        return self.decode(encoded[0][1:], serde)
+
     def _from_bytes(self, data: bytes) -> object:
         return self._fold(ormsgpack.unpackb(data, ext_hook=_Extension, option=_OPTIONS))
 
@@ -73,7 +77,8 @@ class StoredValues:
             case {"object": key}:
                 if key not in self._unfolded:
                     code, content = self._journal.records[key]["value"]
-                    self._unfolded[key] = ormsgpack.Ext(code, ormsgpack.packb(self._unfold(content), option=_OPTIONS))
+                    data = ormsgpack.packb(self._unfold(content), option=_OPTIONS)
+                    self._unfolded[key], self._objects[code, data] = ormsgpack.Ext(code, data), key
                 return self._unfolded[key]
             case {"masked": parts}:
                 return self._masked.join(parts)

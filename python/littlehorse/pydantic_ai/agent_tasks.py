@@ -116,7 +116,7 @@ class AgentPass(LoopPass):
         )
         # The checkpoints contain all messages but the history, so a short conversation need not be measured.
         if not self.steps.is_past and not self._fits(self._history_size + self.steps.journal.size):
-            self._check_size(0)
+            self._checked_conversation(0)
 
     def _current_conversation(self) -> StoredConversation:
         if self._latest is None:

@@ -67,7 +67,7 @@ class ResumedTurns:
         elif not self._steps.is_past and self._points.is_due() and _can_resume(ctx):
             messages = [*ctx.messages[self._history_length :], node.request]
             is_recordable = _has_only_known_state(ctx) and not self._has_masked_instructions(messages)
-            if is_recordable and (recorded := _recorded_messages(messages)) is not None:
+            if is_recordable and (recorded := _recorded_messages(messages, self._points.latest)) is not None:
                 usage, counts = JSON_CODEC.dump(RunUsage, ctx.usage), encode(_counts_of(ctx))
                 self._points.add({"turn": self._steps.turn, **recorded, "usage": usage, "counts": counts})
 
@@ -129,30 +129,38 @@ def _counts_of(ctx: RunContext[Any]) -> dict[str, object]:
     }
 
 
-def _recorded_messages(messages: list[ModelMessage]) -> Record | None:
-    """Returns None unless the messages would come back as they are. Results of tools keep their types."""
+def _recorded_messages(messages: list[ModelMessage], earlier: Record | None) -> Record | None:
+    """Returns None unless the messages would come back as they are. Results of tools keep their types.
+
+    The messages of an `earlier` point are not checked again, unless they have changed. Its last one was not yet sent.
+    """
     try:
-        results = {
+        dumped = ModelMessagesTypeAdapter.dump_python(messages, mode="json")
+        known, results = (earlier["messages"][:-1], earlier["results"]) if earlier else ([], {})
+        if dumped[: len(known)] != known:
+            known, results = [], {}
+        start = len(known)
+        results = results | {
             place: encode([part.content, part.metadata])
-            for place, part in _results_in(messages)
+            for place, part in _results_in(messages[start:], start)
             if not is_plain_json([part.content, part.metadata])
         }
-        recorded = {"messages": ModelMessagesTypeAdapter.dump_python(messages, mode="json"), "results": results}
-        return recorded if _messages_in(recorded) == messages else None
+        recorded = {"messages": known + dumped[start:], "results": results}
+        return recorded if _messages_in(recorded, start) == messages[start:] else None
     except ValueError:  # a part has no JSON form, or cannot be compared
         return None
 
 
-def _messages_in(state: Record) -> list[ModelMessage]:
-    messages = ModelMessagesTypeAdapter.validate_python(state["messages"])
-    for place, part in _results_in(messages) if state["results"] else ():
+def _messages_in(state: Record, start: int = 0) -> list[ModelMessage]:
+    messages = ModelMessagesTypeAdapter.validate_python(state["messages"][start:])
+    for place, part in _results_in(messages, start) if state["results"] else ():
         if place in state["results"]:
             part.content, part.metadata = decode(state["results"][place])
     return messages
 
 
-def _results_in(messages: list[ModelMessage]) -> Iterator[tuple[str, ToolReturnPart]]:
-    for number, message in enumerate(messages):
+def _results_in(messages: list[ModelMessage], start: int) -> Iterator[tuple[str, ToolReturnPart]]:
+    for number, message in enumerate(messages, start):
         for index, part in enumerate(message.parts):
             if isinstance(part, ToolReturnPart):
                 yield f"{number}/{index}", part
