@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
+from pkgutil import resolve_name
 from typing import Any
 
 import pytest
@@ -56,6 +57,27 @@ def costs(monkeypatch: pytest.MonkeyPatch) -> Counter[str]:
     return counts
 
 
+def count_conversions(library: str, counts: Counter[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    """Counts how often the whole conversation is converted, and how many messages are encoded for records."""
+
+    def count(name: str, path: str) -> None:
+        original = resolve_name(path)
+
+        def counted(*arguments: object) -> object:
+            counts[name] += 1
+            return original(*arguments)
+
+        monkeypatch.setattr(path, counted)
+
+    if library == "pydantic_ai":
+        count("conversations", "littlehorse.pydantic_ai.agent_tasks.AgentPass._current_conversation")
+        count("messages", "littlehorse.pydantic_ai.resumed_turns.is_plain_json")
+    else:
+        count("conversations", "littlehorse.agents.durable_loop.FunctionPass._current_conversation")
+    if library == "langgraph":
+        count("messages", "littlehorse.langgraph.stored_values.StoredValues._from_bytes")
+
+
 @pytest.fixture
 def early_points(monkeypatch: pytest.MonkeyPatch) -> None:
     """Lets the second task of a run record a point."""
@@ -70,6 +92,7 @@ async def test_each_approval_costs_the_same_on_a_new_worker(
     """With copies of three tasks, the sixth and the twelfth task both read one copy and two tasks."""
     monkeypatch.setattr("littlehorse.agents.copies.TASKS_PER_COPY", 3)
     provider.script = [[("send_mail", {"body": "hi", "to": f"{number:02}"})] for number in range(12)]
+    count_conversions(library, costs, monkeypatch)
     shop, tasks = Shop(), []
     async with started(LIBRARIES[library](shop)[0]) as run:
         for _ in provider.script:
@@ -81,6 +104,8 @@ async def test_each_approval_costs_the_same_on_a_new_worker(
     assert shop.effects == [f"sent 2 characters to {number:02}" for number in range(12)]
     assert [task["replays"] for task in tasks[4:]] == [replays] * 8
     assert tasks[11]["reads"] == tasks[5]["reads"]
+    assert tasks[11]["messages"] == tasks[5]["messages"]
+    assert [task["conversations"] for task in tasks] == [1] * 12
     assert tasks[10]["bytes"] < 1.2 * tasks[4]["bytes"]
 
 
@@ -225,6 +250,86 @@ async def test_a_hook_sees_every_turn(library: str, provider: Provider) -> None:
             await answer(run, {"approved": True})
         await run.result()
     assert counts == [0, 1, 2, 3, 4]
+
+
+def hooks_of(library: str, drops_messages: bool = False) -> object:
+    """Returns hooks that list their calls in the dependencies."""
+    from agents import AgentHooks
+    from pydantic_ai.capabilities import AbstractCapability
+
+    class Listing(AbstractCapability[Any], AgentHooks[Any]):
+        async def before_run(self, ctx: Any) -> None:
+            ctx.deps.seen.append("start")
+
+        async def before_node_run(self, ctx: Any, *, node: Any) -> Any:
+            ctx.deps.seen.append(type(node).__name__)
+            return node
+
+        async def before_model_request(self, ctx: Any, request_context: Any) -> Any:
+            ctx.deps.seen.append(f"request {len(request_context.messages)}")
+            if drops_messages:
+                del ctx.messages[1:-2]
+            return request_context
+
+        async def on_start(self, context: Any, agent: object) -> None:
+            context.context.seen.append("start")
+
+        async def on_llm_start(self, context: Any, agent: object, system_prompt: object, input_items: Any) -> None:
+            context.context.seen.append(f"request {len(input_items)}")
+
+    return [Listing()] if library == "pydantic_ai" else Listing()
+
+
+@pytest.mark.usefixtures("early_points")
+@pytest.mark.parametrize(
+    ("library", "drops_messages", "last_replays"),
+    [("pydantic_ai", False, 1), ("openai_agents", False, 2), ("pydantic_ai", True, 3)],
+)
+@in_event_loop
+async def test_stateless_hooks_are_not_replayed(
+    library: str, drops_messages: bool, last_replays: int, provider: Provider, costs: Counter[str]
+) -> None:
+    """Tools, model and conversation get the same as after whole replays. A point cannot have dropped messages."""
+    provider.script, outcomes, replays = PAYMENTS, [], []
+    if drops_messages:  # the provider finds its turn by the results in a request
+        provider.script = [PAYMENTS[0]] * 3
+    for stateless_hooks in (False, True):
+        seen, provider.requests = list[object](), []
+        create = counting_agent(library, seen=seen, hooks=hooks_of(library, drops_messages))
+        async with started(partial(create, stateless_hooks=stateless_hooks)) as run:
+            for _ in range(4):
+                await open_form(run)
+                costs.clear()
+                await answer(run, {"approved": True})
+            await (open_form(run) if drops_messages else run.result())
+            outcomes.append((seen, provider.requests, len((await run.variable("conversation"))["messages"])))
+        replays.append(costs["replays"])
+    assert outcomes[1] == outcomes[0]
+    assert replays == [7, last_replays]
+
+
+@pytest.mark.usefixtures("early_points")
+@in_event_loop
+async def test_a_point_follows_a_result_that_a_later_tool_changes(provider: Provider) -> None:
+    """The earlier messages of a point are not checked again, unless their JSON differs."""
+    from pydantic_ai import Agent, RunContext
+
+    from littlehorse.pydantic_ai import DurableAgent
+
+    async def pay(context: Any, euros: int) -> Receipt:
+        if euros == 2:
+            context.messages[2].parts[0].content.euros = 100
+        return Receipt(euros=euros)
+
+    pay.__annotations__["context"] = RunContext[None]
+    agent = Agent("openai-chat:fake", name="payer")
+    agent.tool(requires_approval=True)(pay)
+    provider.script = PAYMENTS
+    async with started(partial(DurableAgent, agent)) as run:
+        for _ in range(4):
+            await answer(run, {"approved": True})
+        await run.result()
+    assert [json.loads(each)["euros"] for each in provider.requests[-1].results] == [100, 1, 2, 3]
 
 
 @pytest.mark.usefixtures("early_points")

@@ -122,6 +122,8 @@ class DurableAgent(DurableLoop):
         max_turns: As in `Runner.run`.
         streams: Whether followers of a run see the model's text. If a guardrail may reject a text, they get it only
             once it is accepted. With `"unchecked"`, they get it as it arrives, and a rejected one is withdrawn.
+        stateless_hooks: Promises that the agent's hooks keep all their state in the context. After many approvals,
+            a new worker then skips the earlier turns, instead of calling the hooks for each of them again.
         options: The options of `littlehorse.agents.DurableLoop`.
     """
 
@@ -134,12 +136,14 @@ class DurableAgent(DurableLoop):
         run_config: RunConfig | None = None,
         max_turns: int | None = 10,
         streams: Streams = True,
+        stateless_hooks: bool = False,
         **options: Unpack[LoopOptions],
     ) -> None:
         self._agents = supported_agents(agent)
         self._config = run_config or RunConfig()
         self._max_turns = max_turns
         self._streams = streams
+        self._stateless_hooks = stateless_hooks
         self._holds_text = holds_text(streams)
         if self._config.sandbox is not None or self._config.input_queue is not None:
             raise Unsupported("A durable agent cannot have a sandbox or an input queue, which a replay would lose")
@@ -162,7 +166,7 @@ class DurableAgent(DurableLoop):
         agent = self._starting_agent(recorded, loop._carried.get("agent"))
         config = recorded.config(self._config)
         loop.messages.append({"role": "user", "content": prompt})
-        resumed = ResumedRuns(loop, recorded, self._agents[0])
+        resumed = ResumedRuns(loop, recorded, self._agents[0], stateless_hooks=self._stateless_hooks)
         if (state := await resumed.restore(agent, self._max_turns)) is not None:
             result = await self._continue(loop, agent, state, config, None)
         else:

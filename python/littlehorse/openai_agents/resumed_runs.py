@@ -1,4 +1,4 @@
-"""Skips the past turns of agents without hooks, by the `RunState` that followed an earlier approval (11/E-6624)."""
+"""Skips the past turns of agents, by the `RunState` that followed an earlier approval (11/E-6624)."""
 
 from __future__ import annotations
 
@@ -20,15 +20,16 @@ _HAS_RAW_OUTPUT = "has_raw_output"
 class ResumedRuns:
     """Records and restores the resume points of one pass. `first` is the original of the first agent."""
 
-    def __init__(self, loop: Loop, recorded: RecordedAgents, first: Agent[Any]) -> None:
+    def __init__(self, loop: Loop, recorded: RecordedAgents, first: Agent[Any], *, stateless_hooks: bool) -> None:
         self._loop = loop
         self._recorded = recorded
         self._points = ResumePoints(loop)
-        self._has_hooks = any(each.hooks is not None for each in supported_agents(first, with_tools=True))
+        has_hooks = any(each.hooks is not None for each in supported_agents(first, with_tools=True))
+        self._needs_replay = has_hooks and not stateless_hooks
 
     async def restore(self, agent: Agent[Any], max_turns: int | None) -> RunState[Any] | None:
         """Returns the state of the latest point, with the decisions on its calls."""
-        if self._has_hooks or (point := await self._points.restore()) is None:
+        if self._needs_replay or (point := await self._points.restore()) is None:
             return None
         data = json.loads(json.dumps(point["run"])) | {"max_turns": max_turns}  # a release may have raised the limit
         for item in data["generated_items"]:
@@ -48,7 +49,7 @@ class ResumedRuns:
     def on_decided(self, state: RunState[Any]) -> None:
         """May record a point, once all interruptions of a state have their decisions."""
         has_inner_run = any(run_of(each.agent) is not self._recorded for each in state.get_interruptions())
-        if self._has_hooks or has_inner_run or self._loop._supervisor.is_replaying(WHOLE_LOOP):
+        if self._needs_replay or has_inner_run or self._loop._supervisor.is_replaying(WHOLE_LOOP):
             return
         if self._points.is_due() and (data := _json_of(state)) is not None:
             reached = dict.fromkeys(self._loop._supervisor.reached(WHOLE_LOOP), True)

@@ -25,6 +25,7 @@ from littlehorse.agents.journal import Journal
 from littlehorse.pydantic_ai.approvals import Decisions
 from littlehorse.pydantic_ai.durability import Durability
 from littlehorse.pydantic_ai.failures import after_error
+from littlehorse.pydantic_ai.resumed_turns import ResumedTurns
 from littlehorse.pydantic_ai.run_changes import RunChanges
 from littlehorse.pydantic_ai.steps import TurnSteps
 from littlehorse.pydantic_ai.turn_streaming import TurnStreaming
@@ -39,6 +40,7 @@ class AgentSettings(LoopSettings):
     usage_limits: UsageLimits | None
     streams: bool
     holds_text: bool
+    stateless_hooks: bool
     imported_providers: set[str] = field(default_factory=set)
 
     def limits_after(self, earlier: Conversation | None) -> UsageLimits:
@@ -79,8 +81,9 @@ class AgentPass(LoopPass):
         run_id = self.steps.journal.records["run"]["id"]
         own_deps = settings.dependencies.create(deps)
         changes = RunChanges(self.steps, settings.options, settings.dependencies.state_of(own_deps, deps))
+        resumed = ResumedTurns(self.steps, changes, stateless_hooks=settings.stateless_hooks)
         capabilities: list[AbstractCapability[Any]] = [
-            Durability(settings.name, self.steps, settings.options, self._decisions, changes, self._on_turn)
+            Durability(settings.name, self.steps, settings.options, self._decisions, changes, resumed, self._on_turn)
         ]
         streaming = TurnStreaming(self.steps, settings.agent, holds_text=settings.holds_text)
         if settings.streams:

@@ -96,6 +96,7 @@ class Durability(BaseDurabilityCapability[Any]):
         options: AgentOptions,
         decisions: Decisions,
         changes: RunChanges,
+        resumed: ResumedTurns,
         on_turn: Callable[..., None],
     ) -> None:
         super().__init__(name=name)
@@ -105,7 +106,7 @@ class Durability(BaseDurabilityCapability[Any]):
         self._changes = changes
         self._on_turn = on_turn
         self._requests = RecordedRequests(steps)
-        self._resumed = ResumedTurns(steps, changes)
+        self._resumed = resumed
 
     @property
     def in_durable_context(self) -> bool:

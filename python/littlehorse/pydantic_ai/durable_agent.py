@@ -65,6 +65,8 @@ class DurableAgent(AgentDefinition):
         usage_limits: Limits for the whole conversation. By default, each run may make 50 requests.
         streams: Whether followers of a run see the model's text. If a validator may reject a text, they get it only
             once it is accepted. With `"unchecked"`, they get it as it arrives, and a rejected one is withdrawn.
+        stateless_hooks: Promises that the agent's hooks keep all their state in the dependencies. After many approvals,
+            a new worker then skips the earlier turns, instead of calling the hooks for each of them again.
         reveals: Keeps the answer and the steps readable although the prompt or `deps` has a masked value.
     """
 
@@ -80,6 +82,7 @@ class DurableAgent(AgentDefinition):
         deps: Callable[[Any], Any] | None = None,
         usage_limits: UsageLimits | None = None,
         streams: Streams = True,
+        stateless_hooks: bool = False,
         reveals: bool = False,
     ) -> None:
         workflow_name = name or agent.name
@@ -93,7 +96,14 @@ class DurableAgent(AgentDefinition):
         agent.root_capability.apply(_refuse_unsupported)
         options, dependencies = AgentOptions(model, tool, tools or {}), Dependencies(agent.deps_type, deps)
         settings = AgentSettings(
-            workflow_name, options, dependencies, agent, usage_limits, bool(streams), holds_text(streams)
+            workflow_name,
+            options,
+            dependencies,
+            agent,
+            usage_limits,
+            bool(streams),
+            holds_text(streams),
+            stateless_hooks,
         )
         self._earlier_tasks = CallTasks(settings).by_name(known)
         tasks = AgentTasks(settings, partial(AgentPass, settings))

@@ -1,4 +1,4 @@
-"""Skips the past turns of an agent without hooks, by the state that its run had when a turn began (11/E-6624).
+"""Skips the past turns of an agent, by the state that its run had when a turn began (11/E-6624).
 
 Pydantic AI can continue from messages, but would then count its steps and retries from zero. So the run starts as
 usual, and gets the recorded state before its first request. If the library has a state that is unknown here, the run
@@ -21,7 +21,7 @@ from pydantic_ai import (
     RunUsage,
     ToolReturnPart,
 )
-from pydantic_ai.capabilities import AbstractCapability
+from pydantic_ai.capabilities import AbstractCapability, Hooks
 from pydantic_ai.durable_exec import JSON_CODEC
 
 from littlehorse._values.compiled.checks import is_plain_json
@@ -50,9 +50,10 @@ _STATELESS_CAPABILITIES = frozenset(("ToolSearch", "PendingMessageDrainCapabilit
 class ResumedTurns:
     """Records and restores the resume points of one pass."""
 
-    def __init__(self, steps: TurnSteps, recorder: StepRecorder) -> None:
+    def __init__(self, steps: TurnSteps, recorder: StepRecorder, *, stateless_hooks: bool) -> None:
         self._steps = steps
         self._recorder = recorder
+        self._stateless_hooks = stateless_hooks
         self._history_length = 0
         """Number of the messages of earlier runs."""
 
@@ -61,15 +62,28 @@ class ResumedTurns:
         if self._steps.turn == 0:
             # Every pass has run the system prompts by now, so the changes of a point begin after theirs.
             self._points, self._history_length = ResumePoints(self._recorder), len(ctx.messages)
-            is_plain_start = _can_resume(ctx) and _has_only_known_state(ctx)  # a system prompt may enqueue a message
-            if is_plain_start and (state := await self._points.restore()) is not None:
+            # A system prompt may already have enqueued a message.
+            if self._can_resume(ctx) and (state := await self._points.restore()) is not None:
                 self._resume(ctx, node, state)
-        elif not self._steps.is_past and self._points.is_due() and _can_resume(ctx):
+        elif not self._steps.is_past and self._points.is_due() and self._can_resume(ctx):
             messages = [*ctx.messages[self._history_length :], node.request]
-            is_recordable = _has_only_known_state(ctx) and not self._has_masked_instructions(messages)
-            if is_recordable and (recorded := _recorded_messages(messages, self._points.latest)) is not None:
+            recorded = _recorded_messages(messages, self._points.latest)
+            if recorded is not None and not self._has_masked_instructions(messages):
                 usage, counts = JSON_CODEC.dump(RunUsage, ctx.usage), encode(_counts_of(ctx))
                 self._points.add({"turn": self._steps.turn, **recorded, "usage": usage, "counts": counts})
+
+    def _can_resume(self, ctx: RunContext[Any]) -> bool:
+        """A capability or a toolset may have a state that only a replay rebuilds."""
+        if _graph_of(ctx) is None or ctx.agent is None or ctx.root_capability is None:
+            return False
+        capabilities: list[AbstractCapability[Any]] = []
+        ctx.root_capability.apply(capabilities.append)
+        others = [kind for kind in map(type, capabilities) if not _is_stateless(kind)]
+        if others and not (self._stateless_hooks and all(map(_has_only_hooks, others)) and _has_all_messages(ctx)):
+            return False
+        toolsets = ctx.agent.toolsets
+        are_plain = all(isinstance(each, FunctionToolset) and _is_of_library(type(each)) for each in toolsets)
+        return are_plain and _has_only_known_state(ctx)
 
     def _has_masked_instructions(self, messages: list[ModelMessage]) -> bool:
         """No other record has the instructions, and the readers of an agent that `reveals` would see them."""
@@ -95,16 +109,21 @@ def _graph_of(ctx: RunContext[Any]) -> Any:
     return getattr(vars(ctx).get("_output_submitter"), "ctx", None)
 
 
-def _can_resume(ctx: RunContext[Any]) -> bool:
-    """A capability or a toolset may have a state that only a replay rebuilds."""
-    if _graph_of(ctx) is None or ctx.agent is None or ctx.root_capability is None:
+def _is_stateless(capability: type) -> bool:
+    is_known = _is_of_library(capability) and capability.__name__ in _STATELESS_CAPABILITIES
+    return is_known or capability.__module__.startswith("littlehorse.")
+
+
+def _has_only_hooks(capability: type) -> bool:
+    """A program cannot speak for the state of the library's own capabilities."""
+    return all(base in Hooks.__mro__ for base in capability.__mro__ if _is_of_library(base))
+
+
+def _has_all_messages(ctx: RunContext[Any]) -> bool:
+    """The library keeps the messages that a hook has dropped or replaced for the result, and a point lacks them."""
+    if (appended := getattr(_graph_of(ctx).state, "appended_messages", None)) is None:
         return False
-    capabilities: list[AbstractCapability[Any]] = []
-    ctx.root_capability.apply(capabilities.append)
-    others = [type(each) for each in capabilities if not type(each).__module__.startswith("littlehorse.")]
-    return all(_is_of_library(each) and each.__name__ in _STATELESS_CAPABILITIES for each in others) and all(
-        isinstance(each, FunctionToolset) and _is_of_library(type(each)) for each in ctx.agent.toolsets
-    )
+    return appended.messages is None or bool(appended.messages == ctx.messages)
 
 
 def _is_of_library(kind: type) -> bool:
