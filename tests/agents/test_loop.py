@@ -164,8 +164,8 @@ async def test_a_library_cannot_swallow_a_mistake(text: str) -> None:
 
 
 @in_event_loop
-async def test_only_an_edit_is_hidden_from_older_workers() -> None:
-    """11/E-5621: a worker of 0.3.0 reads `turn` of each decision first, and would ignore `arguments`."""
+async def test_an_edit_changes_only_its_own_call() -> None:
+    """11/E-5621: both calls have the same arguments."""
 
     async def twice(loop: Loop, prompt: str) -> list[int]:
         return [(await loop.approve("pay", {"cents": 9})).arguments["cents"] for _ in range(2)]
@@ -174,7 +174,6 @@ async def test_only_an_edit_is_hidden_from_older_workers() -> None:
         await answer(run, {"approved": True})
         await answer(run, {"approved": True, "arguments": '{"cents": 5}'})
         assert await run.result() == [9, 5]
-        assert ["turn" in each for each in await run.variable("_decisions")] == [True, False]
 
 
 @pytest.mark.parametrize(

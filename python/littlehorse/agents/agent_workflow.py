@@ -177,17 +177,11 @@ class AgentWorkflow:
             task = body.assign_user_task(f"{self.name}-{form}", user_group=self.approvers)
             call.with_json_path("$.decision").assign(task.with_notes(call["text"]))
 
-        def mark_as_edited(_: WorkflowThread) -> None:
-            # A worker of 0.3.0 would ignore the edit. Without `turn`, it fails and leaves the task to a newer worker.
-            call.with_json_path("$.edited_turn").assign(call["turn"])
-            call.assign(call.remove_key("turn"))
-
         if self.asks_questions:
             choice = thread.do_if(call.does_contain("tool"), lambda body: ask("approval", body))
             choice.do_else(lambda body: ask("question", body))
         else:
             ask("approval", thread)
-        thread.do_if(call["decision"].does_contain("arguments"), mark_as_edited)
 
 
 def _pass_expected_result(thread: WorkflowThread, wrapped_deps: WfRunVariable) -> None:

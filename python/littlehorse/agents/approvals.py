@@ -48,7 +48,7 @@ class Review(TypedDict):
     """The parameters that the tool had, so that an approved argument is not lost if a release renames it."""
     decision: NotRequired[FormAnswers]
     edited_turn: NotRequired[int]
-    """Replaces `turn` after the approver has changed arguments, so that a worker that would ignore the change fails."""
+    """Replaces `turn` in an edited review, in the WfSpecs that 0.4.0 and 0.5.0 have deployed."""
 
 
 @dataclass(frozen=True)
