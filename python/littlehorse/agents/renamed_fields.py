@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import fields, is_dataclass
 from functools import lru_cache
-from types import UnionType
-from typing import Annotated, Union, get_args, get_origin, get_type_hints
+from typing import get_args, get_type_hints
 
 from littlehorse._values.classes import aliases_of, attributes_of, declared_fields, former_names
+from littlehorse._values.converter.reflection import members_of
 
 Layout = Mapping[str, Collection[str]]
 """The declared fields of some objects, by the dotted paths of these objects."""
@@ -67,7 +67,7 @@ def with_present_names(data: object, *annotations: object) -> object:
     """Returns JSON data without the names that dataclasses declare as `formerly`, which Pydantic would ignore."""
     if not isinstance(data, list | dict):
         return data
-    members = [member for each in annotations for member in _members_of(each)]
+    members = [member for each in annotations for member in members_of(each)]
     items = [each for member in members for each in get_args(member)]
     if isinstance(data, list):
         return [with_present_names(item, *items) for item in data]
@@ -80,12 +80,6 @@ def with_present_names(data: object, *annotations: object) -> object:
         name: str = key if any(key in each for each in hints) else renamed.get(key) or key
         present[name] = with_present_names(item, *items, *(each[name] for each in hints if name in each))
     return present
-
-
-def _members_of(annotation: object) -> list[object]:
-    if get_origin(annotation) not in (Union, UnionType, Annotated):
-        return [annotation]
-    return [member for each in get_args(annotation) for member in _members_of(each)]
 
 
 @lru_cache(maxsize=256)
