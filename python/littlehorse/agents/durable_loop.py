@@ -106,7 +106,7 @@ class FunctionPass(LoopPass):
         super().__init__(Steps(journal, context), history)
         self._function = function
         self._dependencies = settings.dependencies
-        self._loop = loop_type(self.steps, settings.options, reviews)
+        self._loop = loop_type(self.steps, settings.options, reviews, settings.dependencies.are_own)
         self._loop.messages = deepcopy(history.get("messages", []))
         self._name = settings.name
         carried = history.get("state")

@@ -49,11 +49,12 @@ class Loop(StepRecorder):
         deps: The dependencies of the run.
     """
 
-    def __init__(self, steps: Steps, options: AgentOptions, reviews: list[Review]) -> None:
+    def __init__(self, steps: Steps, options: AgentOptions, reviews: list[Review], owns_deps: bool) -> None:
         self.messages: list[Any] = []
         self.deps: Any = None
         self._carried: dict[str, Any] = {}
         """What the conversation keeps of the library's state, besides the messages."""
+        self._owns_deps = owns_deps
         self._take_answers(reviews)
         super().__init__(steps, options, self._answers)
 

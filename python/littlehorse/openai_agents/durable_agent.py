@@ -72,7 +72,7 @@ class AgentLoop(Loop):
 
     def _given_names(self) -> list[str]:
         given = self._carried.get("deps")
-        return list(given) if isinstance(given, dict) and not self._deps_state.is_built else []
+        return list(given) if self._owns_deps and isinstance(given, dict) else []
 
     def carried_context(self) -> CarriedContext:
         """Returns the part of the context that the conversation carries."""
