@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Any, Unpack
+from typing import Any, Unpack, cast
 
 import agents
 from agents import Agent, AgentOutputSchemaBase, RunConfig, Runner, RunState, ToolApprovalItem
@@ -38,6 +38,12 @@ from littlehorse.openai_agents.recorded_agents import (
 from littlehorse.openai_agents.resumed_runs import ResumedRuns
 
 wrap_runner()
+
+
+class RunOptions(LoopOptions, total=False):
+    """The further options of `DurableAgent`."""
+
+    stateless_hooks: bool
 
 
 class AgentLoop(Loop):
@@ -122,9 +128,8 @@ class DurableAgent(DurableLoop):
         max_turns: As in `Runner.run`.
         streams: Whether followers of a run see the model's text. If a guardrail may reject a text, they get it only
             once it is accepted. With `"unchecked"`, they get it as it arrives, and a rejected one is withdrawn.
-        stateless_hooks: Promises that the agent's hooks keep all their state in the context. After many approvals,
-            a new worker then skips the earlier turns, instead of calling the hooks for each of them again.
-        options: The options of `littlehorse.agents.DurableLoop`.
+        options: The options of `littlehorse.agents.DurableLoop`, and `stateless_hooks`. That promises that the agent's
+            hooks keep all their state in the context, so that a new worker can skip turns after many approvals.
     """
 
     _loop_type = AgentLoop
@@ -136,14 +141,13 @@ class DurableAgent(DurableLoop):
         run_config: RunConfig | None = None,
         max_turns: int | None = 10,
         streams: Streams = True,
-        stateless_hooks: bool = False,
-        **options: Unpack[LoopOptions],
+        **options: Unpack[RunOptions],
     ) -> None:
         self._agents = supported_agents(agent)
         self._config = run_config or RunConfig()
         self._max_turns = max_turns
         self._streams = streams
-        self._stateless_hooks = stateless_hooks
+        self._stateless_hooks = options.pop("stateless_hooks", False)
         self._holds_text = holds_text(streams)
         if self._config.sandbox is not None or self._config.input_queue is not None:
             raise Unsupported("A durable agent cannot have a sandbox or an input queue, which a replay would lose")
@@ -151,7 +155,7 @@ class DurableAgent(DurableLoop):
         if unknown := options.get("tools", {}).keys() - known:
             raise ValueError(f"tools names {sorted(unknown)}, but the agent has only {sorted(known)}")
         options.setdefault("name", agent.name)
-        super().__init__(self._run_agent, **options)
+        super().__init__(self._run_agent, **cast(LoopOptions, options))
 
     def _output_type(self, function: Callable[..., object]) -> object:
         first, *others = [each.output_type or str for each in self._agents]
