@@ -257,3 +257,12 @@ def test_a_run_that_began_under_earlier_rules_drops_the_step(tmp_path: Path, mon
     run.first_version = 0
     run.run({})
     assert not module.SENT
+
+
+def test_the_end_of_a_run_calls_no_callback_before_its_time(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """`asyncio.run` drops it too."""
+    case = "await pause()\n---\nasyncio.get_running_loop().call_later(3600, lambda: start(send('a')))"
+    module = program(case, tmp_path, monkeypatch)
+    for mode in MODES:
+        simulate(module.main, mode=mode)
+    assert not module.SENT

@@ -255,6 +255,9 @@ class Loop(Tracked):
         if not self.tasks:
             self._log_unread_exceptions()
         for operation in list(self.operations.values()) if not self.tasks else ():
+            for handle in operation.callbacks if operation.kind == DEADLINE else ():
+                if isinstance(handle, Handle):
+                    touch(handle).callback = None  # the end of its timer would call it before its time
             Future.cancel(operation)
         self.run()
 
