@@ -137,6 +137,41 @@ while True:
         await send('a'); is_done = False
 ---
 is_done = True""",
+    "meter with a count": """
+nonlocal amount
+while True:
+    await pause()
+    if amount > 0:
+        due, amount = amount, 0; await send('a')
+---
+amount += 5""",
+    "saver with a value": """
+nonlocal amount
+while True:
+    await pause()
+    if amount is not None:
+        latest, amount = amount, None; await send(latest)
+---
+amount = 'a'""",
+    "meter in a dict": """
+while True:
+    await pause(); await send(str(usage['calls'])); usage['calls'] = 0
+---
+usage['calls'] += 5""",
+    "follower of a changed value": """
+sent = None
+while True:
+    await until(lambda: amount != sent)
+    sent = amount; await send('b'); await pause()
+---
+amount = 1""",
+    "cursor behind its list": """
+sent = 0
+while True:
+    await until(lambda: sent < len(items))
+    await send(items[sent]); sent += 1; await pause()
+---
+items.extend('ba'); await asyncio.sleep(1)""",
     "step after the last item of a queue": """
 queue = asyncio.Queue()
 while item := await queue.get(): await send(item)
@@ -184,6 +219,20 @@ while True:
     if len(items) > 5: items.pop(0)
     await pause()""",
     "heartbeat with a list of its own": "while True:\n    found = []; found.append(await send('b')); await pause()",
+    "heartbeat that counts its misses": """
+misses = 0
+while True:
+    if await send('b') == 'c': misses = 0
+    else: misses += 1
+    if misses > 3: await send('a')
+    await pause()""",
+    "heartbeat behind a gate": "while True:\n    await until(lambda: not is_done); await send('b'); await pause()",
+    "follower that is up to date": """
+sent = None
+while True:
+    await until(lambda: amount != sent)
+    sent = amount; await send('b'); await pause()""",
+    "guard of None": "await pause()\nif amount is None: await send('a')",
     "listener": "while True: await slowly(await receive('item', str))",
     "flusher without items": "while True:\n    await pause()\n    while items: await send(items.pop())",
     "rest of a failed gather": """
@@ -198,6 +247,7 @@ def program(case: str, folder: Path, monkeypatch: pytest.MonkeyPatch) -> ModuleT
     work, _, end = case.partition("\n---\n")
     body = f"""
 is_done, stop, items, order = False, asyncio.Event(), [], Order()
+amount, usage = 0, {{"calls": 0}}
 async def work():
     nonlocal is_done
 {textwrap.indent(work, "    ")}

@@ -127,6 +127,14 @@ async def later(item):
 asyncio.create_task(later("a"))
 await until(lambda: sent)""",
     "workflow without an end": 'while True:\n    asyncio.create_task(slowly(await receive("item", str)))',
+    "watchdog with a value": """
+decision = None
+async def watch():
+    await asyncio.sleep(10)
+    if decision is None:
+        await send("a")
+asyncio.create_task(watch())
+decision = await send("b")""",
     "watchdog with a flag": """
 finished = False
 async def watch():

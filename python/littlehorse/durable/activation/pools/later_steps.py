@@ -16,7 +16,7 @@ import functools
 from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
-from littlehorse.durable.activation.pools.effects import is_of_library
+from littlehorse.durable.activation.pools.effects import is_of_library, unwrapped
 from littlehorse.durable.activation.pools.known_values import (
     Changes,
     KnownValues,
@@ -61,7 +61,7 @@ class _Round(NamedTuple):
     """What each round of an endless loop may do."""
 
     takes_work: bool
-    """Whether it empties a collection that has items now, or resets a flag that is set now."""
+    """Whether it empties a collection that has items now, resets a value that other code has set, or catches up."""
     waits: int
     """Number of the awaits at which the end of the run could cancel it."""
 
@@ -122,11 +122,13 @@ def _until_stable[R: OutlookReader, T](
 ) -> tuple[R, T]:
     """Repeats a pass until it finds no further change or exception. Returns the last reader, and its result."""
     emptied: list[tuple[object, str]] = []
+    reset = set[str]()
     may_raise = False
     while True:
         count, reader = changes.count(), new_reader(may_raise)
         may_raise, result = reader.may_raise, read(reader)
         reader.emptied = emptied = [*emptied, *reader.emptied]
+        reader.reset = reset = reset | reader.reset
         if (count, may_raise) == (changes.count(), reader.may_raise):
             return reader, result
         may_raise = reader.may_raise
@@ -273,7 +275,22 @@ class LaterSteps:
             return None
         # A collection that the loop both fills and takes single items from is a window of recent values.
         takes_work = any(how == "clear" or "append" not in values.changes.methods_of(it) for it, how in reader.emptied)
-        return _Round(takes_work, len(set[ast.AST]().union(*(it.waits for it in walk.values()))))
+        waits = set[ast.AST]().union(*(it.waits for it in walk.values()))
+        takes_work |= bool(reader.reset - reader.refilled) or any(self._is_behind(it, loop, values) for it in waits)
+        return _Round(takes_work, len(waits))
+
+    def _is_behind(self, wait: ast.AST, loop: _OpenLoop, in_rounds: KnownValues) -> bool:
+        """Returns whether a wait is for a condition that holds now, and that the rounds of its loop may end."""
+        names, now = namespace_of_frame(self._program, loop.frame), KnownValues(self._program, Changes())
+        match wait:
+            case ast.Call(callee, [condition, *_]) if getattr(now.value(callee, names), "__name__", "") == "until":
+                test = (
+                    lambda_.body
+                    if isinstance(lambda_ := unwrapped(condition), ast.Lambda)
+                    else ast.Call(condition, [], [])
+                )
+                return now.truth(test, names) is True and in_rounds.truth(test, names) is None
+        return False
 
     def _has_final_step(self, loop: _OpenLoop, frames: list[Frame], ahead: Mapping[Frame, Walk]) -> bool:
         """Returns whether a step may follow a loop, or lies on a way out of it."""

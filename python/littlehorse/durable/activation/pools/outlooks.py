@@ -137,6 +137,10 @@ class OutlookReader:
         """Whether it has met a `raise` or a timeout, and therefore enters `except` clauses."""
         self.emptied: list[tuple[object, str]] = []
         """The set flags and the filled collections that the code resets or takes from, each with the method."""
+        self.reset: set[str] = set()
+        """The other values that it sets to zero or None although they are not, by their expressions."""
+        self.refilled: set[str] = set()
+        """The targets to which it assigns anything else."""
         self._code = code
         self._values = values
         self._followed: dict[tuple[object, ...], tuple[Outlook, object]] = {}
@@ -316,6 +320,7 @@ class OutlookReader:
             case ast.Starred(rest):
                 self._assign(rest, None, names)
             case ast.Subscript(owner, _, context):
+                self._note_value(target, source, names)
                 method = "__delitem__" if isinstance(context, ast.Del) else "__setitem__"
                 self._note_call(self._values.value(owner, names), method)
             case ast.Name() | ast.Attribute():
@@ -325,10 +330,18 @@ class OutlookReader:
                 is_filled = before is True or (type(before) in CONTAINERS and before)
                 if source and is_reset(source) and is_filled and last_name(target) in self._read_names:
                     self.emptied.append((before, "clear"))
+                self._note_value(target, source, names)
                 if isinstance(target, ast.Attribute):
                     self._values.changes.variables.add(target.attr)
                 elif target.id in names.cells:
                     self._values.changes.variables.add(id(names.cells[target.id]))
+
+    def _note_value(self, target: ast.expr, source: ast.expr | None, names: Namespace) -> None:
+        """Records whether an assignment consumes a value, as `total = 0` does, or produces one."""
+        if source is None or not is_reset(source):
+            self.refilled.add(ast.unparse(target))
+        elif last_name(target) in self._read_names and self._values.truth(target, names):
+            self.reset.add(ast.unparse(target))
 
     def follow_all(self, values: Iterable[object], outlook: Outlook) -> None:
         """Adds to an outlook what some functions or calls may do, with any arguments."""

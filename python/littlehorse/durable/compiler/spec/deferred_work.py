@@ -119,13 +119,16 @@ class _Reader:
         self._inner: defaultdict[str, list[NamedFunction]] = defaultdict(list)
         """The nested functions and the methods, by their names."""
         self._flags: set[str] = set()
-        """The targets to which the code assigns True or False."""
+        """The targets that may disarm a branch: those that get True or False, or are assigned twice."""
+        assigned = set[str]()
         for node in (node for tree in trees.values() for node in walk(tree)[1:]):
             match node:
                 case ast.FunctionDef(name) | ast.AsyncFunctionDef(name):
                     self._inner[name].append(node)
                 case ast.Assign(targets, ast.Constant(bool())):
                     self._flags.update(map(ast.unparse, targets))
+                case ast.Name(ctx=ast.Store()) | ast.Attribute(ctx=ast.Store()):
+                    (self._flags if ast.unparse(node) in assigned else assigned).add(ast.unparse(node))
         self._summaries: dict[NamedFunction, Summary] = {}
 
     def read_all(self, nodes: Iterable[ast.AST]) -> Summary:
