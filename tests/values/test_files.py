@@ -94,3 +94,15 @@ def test_pydantic_writes_the_name_without_an_annotation() -> None:
     assert to_jsonable_python([file, File("b.txt", b"b")]) == [written, {"name": "b.txt", "content": "b"}]
     assert Envelope(anything={"scan": file}).model_dump(mode="json") == {"anything": {"scan": written}}
     assert [blob_of(decode(encoder(file))) for encoder in (encode, encode_state)] == [blob_of(file)] * 2
+
+
+class Letter(BaseModel):
+    scan: File
+
+
+@pytest.mark.parametrize("is_annotated", [True, False])
+def test_a_dump_can_leave_out_the_name_of_the_blob(is_annotated: bool) -> None:
+    file = File.upload(b"scanned", "a.pdf")
+    model, field = (Letter(scan=file), "scan") if is_annotated else (Envelope(anything=file), "anything")
+    dumps = model.model_dump(exclude={field: {"content"}}), model.model_dump(include={field: {"name": True}})
+    assert dumps == ({field: {"name": "a.pdf"}},) * 2

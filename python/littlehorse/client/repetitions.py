@@ -6,7 +6,6 @@ converts and masks values before it stores them, so these functions only report 
 
 from __future__ import annotations
 
-import copy
 import json
 from datetime import datetime
 from typing import Any, NamedTuple
@@ -16,6 +15,7 @@ from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.declared.schemas import event_schema_in, fetch_version
 from littlehorse._values.converter import ValueMismatch
 from littlehorse._values.converter.json_schema import WRAPPED, Schema
+from littlehorse._values.files.name import without_keys
 from littlehorse._values.readers.schema_values import unwrapped
 from littlehorse.client.catalog.readers import _comparing_reader_of
 from littlehorse.client.catalog.schemas import jsonable
@@ -39,7 +39,7 @@ def fetch_difference(
     call: Call, earlier: ExternalEvent, content: VariableValue, correlation_key: str | None
 ) -> Difference | None:
     """Compares an event for a run with the earlier one that has its id; None for a repetition (09/E-6314)."""
-    sent, stored = _without_notes(content), _without_notes(earlier.content)
+    sent, stored = comparable(content), comparable(earlier.content)
     if differs(sent, stored):
         schema = event_schema_in(fetch_version(call, earlier.id.wf_run_id), earlier.id.external_event_def_id.name)
         if not schema or differs_by_schema(sent, stored, schema):
@@ -54,9 +54,9 @@ def fetch_difference(
     return Difference("another correlation key", is_certain=waited_key is not None)
 
 
-def _without_notes(value: VariableValue) -> VariableValue:
-    """Returns a copy without type notes, which the server does not show for every stored value."""
-    plain = copy.deepcopy(value)
+def comparable(value: VariableValue) -> VariableValue:
+    """Returns a copy without the keys of uploads, and without type notes, which the server does not always show."""
+    plain = VariableValue.FromString(without_keys(value.SerializeToString()))
     plain.DiscardUnknownFields()
     return plain
 

@@ -189,6 +189,12 @@ def as_early_event(client: Client) -> Holder:
     return result_of(run), run.delete
 
 
+def as_unread_early_event(client: Client) -> Holder:
+    client.run("unread").send_event("sent", file := uploaded(client, "unread"), if_missing="keep")
+    run = client.workflow(keeping, key="unread")()
+    return file, lambda: run.delete(force=True)
+
+
 def as_event_with_key(client: Client) -> Holder:
     client.send_event("keyed", "k1", uploaded(client, "keyed"))
     run = client.start(receiving, "k1")

@@ -1,6 +1,7 @@
 """An uploaded file arrives wherever a value can go, and only the code that reads it downloads it."""
 
 import asyncio
+import copy
 import hashlib
 import io
 import zipfile
@@ -16,7 +17,7 @@ from pydantic import BaseModel, ConfigDict, field_validator
 from littlehorse._values.files.content import blob_of
 from littlehorse._values.files.name import BlobName
 from littlehorse._values.files.server import ServerBlobs
-from littlehorse.client import AsyncClient, Client, InvalidRequest, RunFailed
+from littlehorse.client import AsyncClient, Client, ClientError, InvalidRequest, RunFailed
 from littlehorse.durable import File, ask, ask_signed, emit, receive, task, workflow
 from littlehorse.testing import Server, World
 from tests.conformance.files.support import SIZE, connected, content, working
@@ -141,6 +142,18 @@ async def asking(contract: File, dossier: Dossier) -> tuple[Claim, Dossier]:
     return signed.answer, await ask(Dossier, group="archive")
 
 
+@workflow
+async def collecting(file: File) -> Dossier:
+    await receive("last", File)
+    return Dossier(scans=[file], letter=copy.replace(file, name="letter.pdf"))
+
+
+@workflow
+async def collecting_twice() -> None:
+    await receive("last", File)
+    await receive("last", File)
+
+
 class Lookalike(BaseModel):
     name: str
     content: bytes
@@ -153,7 +166,7 @@ async def taking_bytes(attachment: Lookalike) -> int:
 
 @pytest.fixture(scope="module")
 def client(lh_server_of_session: Server) -> Iterator[Client]:
-    workflows = outer, round_trip, uploading, asking, taking_bytes
+    workflows = outer, round_trip, uploading, asking, collecting, collecting_twice, taking_bytes
     with connected(lh_server_of_session.address) as client, working(*workflows, in_processes=["unpack"]):
         yield client
 
@@ -203,6 +216,26 @@ def test_the_asynchronous_client_uploads(client: Client) -> None:
             return await own.upload(content("async"), "a.bin")
 
     assert asyncio.run(upload()).content == content("async")
+
+
+def test_a_model_in_a_result_has_the_names_also_for_a_reader_without_its_class(
+    client: Client, downloads: list[BlobName]
+) -> None:
+    """03/E-6303 converts other files of a model to base64."""
+    run = client.start(collecting, file := client.upload(content("collected"), "a.pdf"))
+    run.send_event("last", file)
+    run.result(timeout=DEADLINE_SECONDS)
+    named = {"name": "a.pdf", "content": str(blob_of(file))}
+    assert client.run_by_id(run.id).result() == {"scans": [named], "letter": named | {"name": "letter.pdf"}}
+    assert downloads == []
+
+
+def test_a_repeated_event_may_upload_its_file_again(client: Client) -> None:
+    run = client.start(collecting_twice)
+    for _ in range(2):
+        run.send_event("last", client.upload(content("same"), "a.bin"), event_id="once")
+    with pytest.raises(ClientError, match="other content"):
+        run.send_event("last", client.upload(content("other"), "a.bin"), event_id="once")
 
 
 def test_a_workflow_cannot_upload(client: Client) -> None:

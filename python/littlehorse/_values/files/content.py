@@ -65,7 +65,7 @@ class FileContent:
             content = next(it for it in record["schema"]["fields"] if it["name"] == CONTENT)
             name = core_schema.str_schema(pattern=f"^{PATTERN.pattern}$", strict=True)
             content["schema"] = core_schema.union_schema([name, content["schema"]], mode="left_to_right")
-            record["serialization"] = core_schema.wrap_serializer_function_ser_schema(_dumped)
+            record["serialization"] = core_schema.wrap_serializer_function_ser_schema(_dumped, info_arg=True)
         return schema
 
     @property
@@ -80,12 +80,18 @@ class FileContent:
 def _name_serializer() -> Any:
     from pydantic_core import SchemaSerializer, core_schema
 
-    serialization = core_schema.plain_serializer_function_ser_schema(lambda file: dict(vars(file)))
+    serialization = core_schema.plain_serializer_function_ser_schema(_selected_fields, info_arg=True)
     return SchemaSerializer(core_schema.any_schema(serialization=serialization))
 
 
-def _dumped(file: object, dump: Callable[[object], object]) -> object:
-    return dump(file) if blob_of(file) is None else dict(vars(file))
+def _dumped(file: object, dump: Callable[[object], object], info: Any) -> object:
+    return dump(file) if blob_of(file) is None else _selected_fields(file, info)
+
+
+def _selected_fields(file: object, info: Any) -> dict[str, object]:
+    """Applies the `include` and `exclude` of a dump, which Pydantic leaves to a function."""
+    fields = vars(file).items()
+    return {name: it for name, it in fields if name in (info.include or [name]) and name not in (info.exclude or ())}
 
 
 class LoadedContent:

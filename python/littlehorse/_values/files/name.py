@@ -28,3 +28,8 @@ def blob_named(content: object) -> BlobName | None:
     """Returns the blob for which a text stands; None for any other value."""
     found = PATTERN.fullmatch(content) if isinstance(content, str) else None
     return None if found is None else BlobName(found[1], int(found[2]), found[3])
+
+
+def without_keys(message: bytes) -> bytes:
+    """Returns a serialized message with zeros for the keys of its names, so that two uploads of a file are equal."""
+    return PATTERN.sub(rf"{PREFIX}\1:\2:{'0' * 32}", message.decode("latin-1")).encode("latin-1")

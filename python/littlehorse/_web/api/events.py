@@ -29,7 +29,7 @@ from littlehorse.client.catalog.schemas import to_json
 from littlehorse.client.errors import Conflict, InvalidRequest
 from littlehorse.client.events import SentEvent, repeated_event, require_not_lost
 from littlehorse.client.keys import id_of_key, new_id
-from littlehorse.client.repetitions import OTHER_CONTENT, differs, fetch_difference
+from littlehorse.client.repetitions import OTHER_CONTENT, comparable, differs, fetch_difference
 from littlehorse.client.starts.start_options import with_options
 from littlehorse.model import (
     CorrelatedEvent,
@@ -90,7 +90,8 @@ async def _put_at_key(
             raise
         id = CorrelatedEventId(key=key, external_event_def_id=definition)
         stored = await connection.read(rpcs.GetCorrelatedEvent, id)
-        is_dropped = reason != "SENT_BEFORE" and stored is not None and differs(content, stored.content)
+        is_other = stored is not None and differs(comparable(content), comparable(stored.content))
+        is_dropped = reason != "SENT_BEFORE" and is_other
         return _KeyOutcome(SentEvent.after_conflict(conflict, stored), is_dropped)
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import Self, cast
+from typing import Any, Self, cast
 
 from littlehorse._values.files.content import CONTENT, LoadedContent
 from littlehorse._values.files.content import FileContent as _FileContent
@@ -38,6 +38,10 @@ class File(_FileContent):
             name: By default, the last part of the path.
         """
         return cls(name_for(source, name), cast("bytes", upload(source, current_store.get())))
+
+    def __replace__(self, **changes: Any) -> Self:
+        """Lets `copy.replace` rename a file without downloading it."""
+        return type(self)(**vars(self) | changes)
 
 
 setattr(File, CONTENT, LoadedContent())  # in the body of the class, it would be the default of the field

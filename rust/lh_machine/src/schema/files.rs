@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     MachineVersion,
+    blobs::name::BlobName,
     pb::{VariableValue, variable_value::Value},
     value::type_notes,
 };
@@ -117,7 +118,7 @@ fn convert_data(
     let mut note = None;
     match &data.content {
         _ if place.is_empty() || notes.has_bytes() => output.push_str(data.raw),
-        Content::Text(text) if place.is_file() && !text.is_empty() => {
+        Content::Text(text) if place.is_file() && !text.is_empty() && BlobName::parse(text).is_none() => {
             let encoded = encode(text);
             output.push_str(&encoded.as_deref().map_or_else(|| data.raw.to_owned(), quoted));
             note = encoded.map(|_| Json::from(BYTES_NOTE));

@@ -7,6 +7,7 @@ use serde_json::Value as Json;
 
 use crate::{
     MachineVersion,
+    blobs::name::without_keys,
     pb::{self, Comparator, VariableValue, variable_value::Value},
     version::MIXED_NUMBER_COMPARISON,
 };
@@ -192,6 +193,8 @@ fn same_json(left: &Json, right: &Json) -> bool {
             left.len() == right.len()
                 && left.iter().all(|(key, item)| right.get(key).is_some_and(|other| same_json(item, other)))
         }
+        // Two uploads of a file are the same data.
+        (Json::String(left), Json::String(right)) => without_keys(left.as_bytes()) == without_keys(right.as_bytes()),
         _ => left == right,
     }
 }

@@ -81,6 +81,8 @@ impl EarlyEvents {
             run.events = events;
         }
         (run.deadlines, run.armed_ms, run.stored) = (deadlines, armed_ms, stored);
+        // The run counts as new, so that it holds all blobs in its record, which include those of the events.
+        run.stored.last_used = 0;
     }
 }
 
