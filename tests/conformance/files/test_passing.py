@@ -17,8 +17,9 @@ from pydantic import BaseModel, ConfigDict, field_validator
 from littlehorse._values.files.content import blob_of
 from littlehorse._values.files.name import BlobName
 from littlehorse._values.files.server import ServerBlobs
+from littlehorse._values.files.stores import _sources
 from littlehorse.client import AsyncClient, Client, ClientError, InvalidRequest, RunFailed
-from littlehorse.durable import File, ask, ask_signed, emit, receive, task, workflow
+from littlehorse.durable import File, ask, ask_signed, emit, on_request, receive, task, workflow
 from littlehorse.testing import Server, World
 from tests.conformance.files.support import SIZE, connected, content, working
 from tests.durable.signed_forms.forms import exported, open_form
@@ -154,6 +155,17 @@ async def collecting_twice() -> None:
     await receive("last", File)
 
 
+@workflow
+async def lending() -> None:
+    shelf = [await pack(File("a.txt", b"lent"))]
+
+    @on_request("borrow")
+    def borrow() -> File:
+        return shelf[0]
+
+    await receive("last", File)
+
+
 class Lookalike(BaseModel):
     name: str
     content: bytes
@@ -166,7 +178,7 @@ async def taking_bytes(attachment: Lookalike) -> int:
 
 @pytest.fixture(scope="module")
 def client(lh_server_of_session: Server) -> Iterator[Client]:
-    workflows = outer, round_trip, uploading, asking, collecting, collecting_twice, taking_bytes
+    workflows = outer, round_trip, uploading, asking, collecting, collecting_twice, lending, taking_bytes
     with connected(lh_server_of_session.address) as client, working(*workflows, in_processes=["unpack"]):
         yield client
 
@@ -236,6 +248,15 @@ def test_a_repeated_event_may_upload_its_file_again(client: Client) -> None:
         run.send_event("last", client.upload(content("same"), "a.bin"), event_id="once")
     with pytest.raises(ClientError, match="other content"):
         run.send_event("last", client.upload(content("other"), "a.bin"), event_id="once")
+
+
+@pytest.mark.parametrize("is_reply", [True, False])
+def test_a_client_reads_the_file_in_a_reply_or_a_local_variable(client: Client, is_reply: bool) -> None:
+    run = client.start(lending)
+    eventually(lambda: run.waits_for("last"), "it waits")
+    _sources.clear()  # the worker of this process has uploaded the file
+    file = run.request("borrow", reply=File) if is_reply else run.variable("shelf", list[File])[0]
+    assert zipfile.ZipFile(file.open()).read("first") == b"lent"
 
 
 def test_a_workflow_cannot_upload(client: Client) -> None:

@@ -75,6 +75,13 @@ class FileContent:
             raise AttributeError("__pydantic_serializer__")
         return _name_serializer()
 
+    @property
+    def _asdict(self) -> Callable[[], dict[str, object]]:
+        """Does the same for serializers that look for this method of named tuples, as that of LangGraph does."""
+        if blob_of(self) is None:
+            raise AttributeError("_asdict")
+        return vars(self).copy
+
 
 @functools.cache
 def _name_serializer() -> Any:

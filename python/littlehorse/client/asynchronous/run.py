@@ -326,6 +326,7 @@ class AsyncRun[R = Any]:
             guid = new_id(key) if of_task is None else TASK_REQUEST_PREFIX + of_task
             stored, is_new = await self._exchange(name, content, guid, timeout, end)
             if is_new or of_task is None or not has_only_read(stored):
+                with_source(stored.content, self._connection.config)
                 return read_reply(stored, reply, f"Run {self.id}", name)
 
     async def _exchange(

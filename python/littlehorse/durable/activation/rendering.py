@@ -27,6 +27,7 @@ from littlehorse._values.classes import (
 )
 from littlehorse._values.converter.json_values import to_json_step
 from littlehorse._values.converter.type_hints import json_value
+from littlehorse._values.files.content import blob_of
 from littlehorse._values.notes.messages import passed_encoding
 from littlehorse._values.notes.records import fields_of, is_record_class
 from littlehorse._values.notes.stand_ins import StandIn, base_value, object_stand_in
@@ -119,6 +120,8 @@ class _Rendering:
         cls: Any = type(value)
         if issubclass(cls, BaseException):
             return f"{cls.__name__}: {text_of(value)}"
+        if blob_of(value) is not None:
+            return dict(vars(value))
         if callable(value) or _is_described(cls):
             return f"<function {value.__name__}>" if cls is FunctionType else f"<{cls.__name__}>"
         for base in () if issubclass(cls, enum.Enum) else (str, int, float):
