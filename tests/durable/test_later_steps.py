@@ -316,3 +316,21 @@ def test_the_end_of_a_run_calls_no_callback_before_its_time(tmp_path: Path, monk
     for mode in MODES:
         simulate(module.main, mode=mode)
     assert not module.SENT
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "async with contextlib.AsyncExitStack() as stack: stack.callback(send, 'a')",
+        "with contextlib.ExitStack() as stack: stack.callback(slowly, 'a')",
+        "asyncio.get_running_loop().call_later(1, send, 'a'); await pause()",
+    ],
+)
+def test_a_step_as_a_plain_callback_fails_the_run(
+    statement: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """03/E-7503: nothing awaits what such a callback returns."""
+    module = program(f"pass\n---\n{statement}", tmp_path, monkeypatch)
+    for mode in MODES:
+        with pytest.raises(Failed, match="await"):
+            simulate(module.main, mode=mode)

@@ -205,6 +205,9 @@ class _Corrector(ast.NodeTransformer):
             case ast.Name("_v_") if not self._is_library:  # what remains of the statement `await helper()`
                 node.value = _call("discarded", node.value)
                 return node
+            case ast.Call(callee) if self._is_library and getattr(_unwrapped(callee), "id", "") == "callback":
+                node.value = _call("kept", node.value)  # as in an `ExitStack`, which ignores what a callback returns
+                return node
         return self.generic_visit(node)
 
     def visit_ExceptHandler(self, node: ast.ExceptHandler) -> ast.AST:

@@ -20,6 +20,7 @@ from typing import Any, Protocol
 from littlehorse._text.keys import Key, optional_key_text
 from littlehorse.durable.machine import clock
 from littlehorse.durable.machine.async_generators import AsyncGenerator
+from littlehorse.durable.machine.corrections import kept
 from littlehorse.durable.machine.frames import Frame, Resumable, throw
 from littlehorse.durable.machine.futures import Future, Task
 from littlehorse.durable.machine.operations import (
@@ -329,7 +330,7 @@ class Handle:
     def __call__(self, _: Any = None) -> None:
         """Makes the call unless it was cancelled."""
         if self.callback is not None and not self._waits_for_stored_event():
-            self.callback(*self.arguments)
+            kept(self.callback(*self.arguments))
 
     def _waits_for_stored_event(self) -> bool:
         """Delays a timeout whose deadline has passed, if its task has just begun a `receive` (03/E-6406).
