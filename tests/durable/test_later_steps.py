@@ -10,6 +10,8 @@ from types import ModuleType
 
 import pytest
 
+from littlehorse.client import RunFailed
+from littlehorse.testing import World
 from tests.durable.pool_programs import HELPERS
 from tests.durable.simulated.runs import Failed, SimulatedRun, simulate
 from tests.durable.simulated.workers import Mode
@@ -334,3 +336,32 @@ def test_a_step_as_a_plain_callback_fails_the_run(
     for mode in MODES:
         with pytest.raises(Failed, match="await"):
             simulate(module.main, mode=mode)
+
+
+BUS = """
+class Bus:
+    def __init__(self, subscriber):
+        self.subscriber = subscriber
+
+    def publish(self):
+        self.subscriber("a")
+
+    def call(self):
+        return self.subscriber("a")
+"""
+
+
+@pytest.mark.parametrize("subscriber", ["send", "slowly"])
+def test_a_method_of_the_workers_own_class_cannot_drop_a_call(
+    subscriber: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """03/E-7503: a worker executes such a class as it is, without the checks of frozen code."""
+    body = f"await Bus({subscriber}).call(); Bus({subscriber}).publish()"
+    monkeypatch.setitem(
+        sys.modules, "flows", module := module_of(HELPERS + BUS + MORE_HELPERS + main_with(body), tmp_path)
+    )
+    with World() as world:
+        world.allow(module.send)
+        with pytest.raises(RunFailed, match=rf"flows.py:\d+: {subscriber}\(\) is never awaited"):
+            world.start(module.main).result()
+    assert module.SENT == ["a"]

@@ -34,7 +34,7 @@ from littlehorse.durable.machine.catchers import could_handle_cancellation
 from littlehorse.durable.machine.scope import Fault, ScopeState, scope
 from littlehorse.durable.machine.starts import note_failure
 from littlehorse.durable.machine.tracking import Tracked, touch
-from littlehorse.durable.machine.unstarted import LazyCall
+from littlehorse.durable.machine.unstarted import LazyCall, note_unchecked_call
 
 Action = tuple[Any, ...]
 
@@ -513,6 +513,12 @@ class Coroutine(LazyCall, _Delegate):
 
     __slots__ = ()
     _describe = Frame.__repr__
+
+    def __init__(self, step: FunctionType) -> None:
+        Frame.__init__(self, step)
+        caller = sys._getframe(2)  # that of the lowered function
+        if "_rt_" not in caller.f_globals:
+            note_unchecked_call(self, caller)
 
     def is_unstarted(self) -> bool:
         """See `LazyCall`."""

@@ -26,7 +26,7 @@ from littlehorse.durable.machine.given_up import give_up
 from littlehorse.durable.machine.scope import UNFINISHED_HANDLER, Fault, Request, scope
 from littlehorse.durable.machine.starts import note_start
 from littlehorse.durable.machine.tracking import T, Tracked, mark_changed, touch
-from littlehorse.durable.machine.unstarted import LazyCall
+from littlehorse.durable.machine.unstarted import LazyCall, note_unchecked_call
 from littlehorse.durable.options import task_overrides, workflow_overrides
 
 TASK, CHILD, SLEEP, DEADLINE = "task", "child", "sleep", "deadline"
@@ -90,7 +90,10 @@ class Definition(Tracked):
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Call:
         """Returns a call that starts when it is awaited."""
-        return Call(self.kind, self, args, kwargs or None)
+        call, caller = Call(self.kind, self, args, kwargs or None), sys._getframe(1)
+        if "_rt_" not in caller.f_globals:
+            note_unchecked_call(call, caller)
+        return call
 
     def with_options(self, /, *others: Any, **options: Any) -> Definition:
         """Returns a copy with further options."""

@@ -96,6 +96,12 @@ def note_undeployed_call(name: str, caller: FrameType) -> None:
         current.unstarted[id(record.call)] = record
 
 
+def note_unchecked_call(call: LazyCall, caller: FrameType) -> None:
+    """Records a call by code that is not frozen, and so has no checks, such as a method of the worker's own class."""
+    if not str(caller.f_globals.get("__name__")).startswith("littlehorse."):
+        scope.current.unstarted[id(call)] = UnstartedCall(call, caller)
+
+
 def _note_use(call: LazyCall) -> None:
     """Records that the caller of a special method takes a call for its result."""
     current = scope.current
