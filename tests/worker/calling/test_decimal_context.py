@@ -34,7 +34,7 @@ def test_a_changed_precision_reaches_no_other_attempt(function: Callable[[], Any
 
 def test_nor_the_next_task_of_a_process() -> None:
     async def twice() -> list[int]:  # in an asyncio task, which keeps its context variables to itself
-        return [_run(estimate, ScheduledTask(), {}, None) for _ in range(2)]
+        return [_run(estimate, ScheduledTask(), {}, None, None) for _ in range(2)]
 
     with decimal.localcontext(prec=9):
         assert asyncio.run(twice()) == [9, 9]

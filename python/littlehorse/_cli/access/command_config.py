@@ -19,7 +19,7 @@ class CommandConfig(LHConfig):
         self._has_token = settings.has_token
         self._login = settings.login
 
-    def _channel_options(self, target: str) -> list[tuple[str, int]]:
+    def _channel_options(self, target: str) -> list[tuple[str, int | str]]:
         # A deployment reads all schedules of the tenant in one response.
         return [*super()._channel_options(target), ("grpc.max_receive_message_length", REPLY_BYTES_MAX)]
 
